@@ -33,6 +33,8 @@ jobs:
             command: |
               binary=$(Tests/build-release | tail -n 1)
               test -x "$binary"
+              WARREN_BELOW_FLOOR_BINARY=$(Tests/build-release 14ccc383 | tail -n 1)
+              export WARREN_BELOW_FLOOR_BINARY
               WARREN_OLD_BINARY=$binary Tests/run --long Tests/Chaos/test_upgrade.py Tests/Clients/test_pods.py
           # Only a debug build checks the assertions of Warren and of SwiftNIO.
           - name: debug

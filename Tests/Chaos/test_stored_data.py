@@ -1,12 +1,13 @@
 """The data directories and backups of each release open without loss. stored/README.md describes the folders."""
 import pytest
 
-from stored import compare, protocols, transit, work
+from stored import compare, protocols, tails, transit, work
 from stored.checks import wait_for
 from stored.nodes import STORED_DATA_DIRECTORY, StoredCluster, kind_of
 
 FOLDERS = sorted(path.parent.name for path in STORED_DATA_DIRECTORY.glob("*/data.tar.xz"))
-CHECKS = {"": compare.check, "protocols": protocols.check, "work": work.check, "transit": transit.check}
+CHECKS = {
+    "": compare.check, "protocols": protocols.check, "work": work.check, "transit": transit.check, "tails": tails.check}
 # In these releases, a queue without a type was a quorum queue.
 QUORUM_BY_DEFAULT = ["04d94fc", "44f6770", "32bca639"]
 
@@ -42,8 +43,27 @@ def test_data_of_earlier_releases_opens_without_loss(nodes, folder, then):
             wait_for(lambda: nodes[0].get("queues/%2F/twin").get("delivery_limit") == 20, what="a quorum queue's limit")
 
 
-# The first folder has no backup.
-@pytest.mark.parametrize("folder", [folder for folder in FOLDERS if folder != "04d94fc"])
+@pytest.mark.parametrize("folder", ["04d94fc", "44f6770", "level4-tails", "level12-tails"])
+def test_two_nodes_reach_the_floor_before_they_serve(nodes, folder):
+    """Later folders have a stamp, by which their nodes know a copy and wait for all peers."""
+    nodes.unpack()
+    nodes.load_definitions()
+    try:
+        for node in nodes[0], nodes[2]:
+            node.launch()
+        for node in nodes[0], nodes[2]:
+            node.wait_until_ready()
+            states = {flag["name"]: flag["state"] for flag in node.get("feature-flags")}
+            assert (states["queue_rules_8"], states["queue_rules_9"]) == ("enabled", "disabled")
+        nodes[1].start()
+        nodes.await_features()
+        CHECKS[kind_of(folder)](nodes, is_restored=False)
+        nodes.expect_intact()
+    finally:
+        nodes.stop()
+
+
+@pytest.mark.parametrize("folder", [folder for folder in FOLDERS if folder != "04d94fc" and kind_of(folder) != "tails"])
 def test_backup_of_an_earlier_release_is_restored_without_loss(nodes, folder):
     with nodes.with_backup():
         CHECKS[kind_of(folder)](nodes, is_restored=True)

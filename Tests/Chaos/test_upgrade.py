@@ -36,6 +36,7 @@ from single import BINARY
 from traffic import Load, drain, fill, judge
 
 OLD = os.environ.get("WARREN_OLD_BINARY")
+BELOW_FLOOR = os.environ.get("WARREN_BELOW_FLOOR_BINARY")
 pytestmark = pytest.mark.skipif(
     not OLD, reason="WARREN_OLD_BINARY names no older release; Tests/build-release COMMIT makes one")
 
@@ -105,9 +106,6 @@ def test_nodes_are_upgraded_one_after_another(older):
         wait_for(is_healthy, seconds=60, what="a healthy cluster")
         if upgraded < 3:
             assert features(upgraded) == begun
-            for node in range(1, upgraded + 1) if "cluster_membership" not in begun else ():
-                reason = hand_over(queues[0], 2, node)
-                assert reason and reason.startswith("upgrade all nodes first"), reason
         counts = [len(part.gaps) for part in load]
         wait_for(
             lambda: all(len(part.gaps) > count + 100 for part, count in zip(load, counts)), what="confirms after it")
@@ -143,13 +141,43 @@ def test_nodes_go_back_until_the_last_one_is_upgraded(older):
         judge(there[queue], drain(queue))
 
 
+@pytest.mark.skipif(not BELOW_FLOOR, reason="WARREN_BELOW_FLOOR_BINARY names no release before the previous one")
+def test_one_node_that_skips_a_release_harms_nothing_and_can_go_back():
+    def publish(node, queue, first):
+        publish_and_close(connect(node), queue, numbered(first, first + 10))
+
+    old = {"WARREN_BINARY": BELOW_FLOOR}
+    run("Cluster/up", "--fresh", env=old)
+    try:
+        wait_for(lambda: not features(1, "disabled"), what="the features of the older release")
+        with connect(1) as connection:
+            connection.channel().queue_declare("shared", durable=True)
+            connection.channel().queue_declare(
+                "alone", durable=True,
+                arguments={"x-queue-leader-locator": "client-local", "x-quorum-initial-group-size": 1})
+        publish(1, "alone", 0)
+        run("Cluster/node", 1, "stop")
+        run("Cluster/node", 1, "start", "--no-wait")
+        for node in 1, 2, 3:
+            wait_for(lambda node=node: "upgrade them together" in run("Cluster/node", node, "log").stdout, what="advice")
+        publish(2, "shared", 0)
+        publish(3, "shared", 10)
+        run("Cluster/node", 1, "stop")
+        run("Cluster/node", 1, "start", env=old)
+        assert drain("alone") == numbered(0, 10)
+        publish(1, "alone", 10)
+        run("Cluster/down")
+        run("Cluster/up")
+        assert (drain("alone"), drain("shared")) == (numbered(10, 20), numbered(0, 20))
+    finally:
+        run("Cluster/up", "--fresh")
+
+
 def test_dead_letters_and_moves_in_transit_arrive_once(older):
     """Each node stops while letters flow to one target, wait for another, and are moved on from the first."""
     arguments = {
         "source": {"x-message-ttl": 0, "x-dead-letter-exchange": "amq.fanout"}, "audit": {}, "archive": {}, "full": {}}
     wait_for(lambda: not features(1, "disabled"), what="the features of the older release")
-    if "queue_rules_7" not in features(1):
-        pytest.skip("this release does not number its dead letters")
     warren("policy", "set", "full", "^full$", '{"max-length": 1, "overflow": "reject-publish"}')
     with connect(1) as connection:
         channel = connection.channel()

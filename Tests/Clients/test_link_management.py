@@ -227,7 +227,8 @@ def test_a_local_uri_needs_access_to_its_virtual_host(api, host, new_vhost, new_
     assert put(policymaker, f"amqp://guest@/{host.name}") == 400
     assert put(administrator, f"amqp://guest@/{host.name}") == 201
     assert put(policymaker, f"amqp://{policymaker.name}@/{host.name}") == 204
-    assert put(policymaker, f"amqp://guest:guest@/{host.name}") == 204
+    assert put(policymaker, f"amqp://guest:guest@/{host.name}") == 400
+    assert put(policymaker, f"amqp://{administrator.name}:secret@/{host.name}") == 204
     # Resuming a shovel does not bypass these rules.
     assert put(User("guest", "guest"), other.uri) == 204
     assert policymaker.ask("PUT", f"shovels/{host.name}/s/resume")[0] == 400

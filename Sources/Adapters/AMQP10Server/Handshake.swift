@@ -164,9 +164,6 @@ struct Handshake {
         guard request.idleTimeout == 0 || request.idleTimeout >= Handshake.shortestIdleTimeout else {
             throw AMQP10Error(.notAllowed, "idle-time-out must be at least \(Handshake.shortestIdleTimeout) ms")
         }
-        guard gatewayConnection.gateway.node.topology.isEnabled(.amqp10) else {
-            throw AMQP10Error(.notImplemented, "upgrade all nodes first: AMQP 1.0 needs every node to support it")
-        }
         gatewayConnection.clientProperties = FieldTable(amqp10: request.extensions.properties)
         gatewayConnection.clientProperties["container_id"] = .string(request.containerID)
         do { try gatewayConnection.open(vhost) } catch {

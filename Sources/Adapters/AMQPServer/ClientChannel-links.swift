@@ -11,10 +11,7 @@ extension ClientChannel {
             try mappingRefusal(for: frame.id) { () throws(Refusal) in
                 try publisher.setOrigin(exchange: exchange, key: key)
             }
-        case .forget:
-            LinkFrame.forgotten.encode(channel: number, into: &output.bytes)
-            output.didWrite()
-        case .forgotten, .start: throw AMQPError(.commandInvalid, "unexpected method on a channel", method: frame.id)
+        case .start: throw AMQPError(.commandInvalid, "unexpected method on a channel", method: frame.id)
         }
     }
 }

@@ -24,8 +24,8 @@ extension ClientConnection {
     private func open(_ vhost: String) {
         do { try gatewayConnection.open(vhost) } catch { return fail(AMQPError(error, method: ConnectionOpen.id)) }
         stage = .open
-        let servesLink = capabilities.links && gateway.node.topology.isEnabled(.links)
-        send(.connectionOpenOk(ConnectionOpenOk(knownHosts: servesLink ? LinkFrame.capability : "")), channel: 0)
+        send(
+            .connectionOpenOk(ConnectionOpenOk(knownHosts: capabilities.links ? LinkFrame.capability : "")), channel: 0)
         if gatewayConnection.isInMinority { gatewayConnection.announceMinority() }
     }
 

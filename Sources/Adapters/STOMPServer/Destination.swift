@@ -104,8 +104,7 @@ enum Destination {
         guard EVP_Digest(erlangTerm, erlangTerm.count, &digest, nil, EVP_md5(), nil) == 1 else {
             throw STOMPFailure(.unsupported("this system's libcrypto has no MD5; name the queue with x-queue-name"))
         }
-        let encoded = Base64.encode(digest).replacing("+", with: "-").replacing("/", with: "_")
-        return "stomp-subscription-" + encoded.prefix { $0 != "=" }
+        return "stomp-subscription-" + Base64.encodeURLSafe(digest)
     }
 
     private static func queueArguments(_ frame: STOMPFrame) throws(STOMPFailure) -> FieldTable {

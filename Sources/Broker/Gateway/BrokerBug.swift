@@ -36,7 +36,7 @@ package enum BrokerBug: Sendable {
     case keepsAutoDeleteLocal
     /// A client is refused if the clean-up after another client has deleted what it has just declared.
     case forgetsDeclarations
-    /// A conditional delete checks stale counts instead of sealing the queue.
+    /// A conditional delete does not seal the queue, and so ignores its conditions.
     case deletesUnsealed
     /// A metadata change is acknowledged before the other nodes have applied it.
     case answersAlone
@@ -66,8 +66,6 @@ package enum BrokerBug: Sendable {
     case commitsDespiteRefusal
     /// A transaction commits although a delivery that it acknowledges has timed out.
     case commitsRevokedDeliveries
-    /// A closing channel uses the return reason `lost` before all nodes know it.
-    case ignoresFeatureLevel
     /// A node whose lease had expired refuses messages whose routes have not changed.
     case refusesForAnyRoute
     /// A publisher is not told that a partition keeps its messages from their queue.

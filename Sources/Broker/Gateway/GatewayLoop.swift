@@ -22,8 +22,6 @@ package final class GatewayLoop {
     private var identifiers: IdentifierSource
     var freshness = MetadataFreshness()
     package var topologyGeneration: UInt64 { freshness.topologyGeneration }
-    /// Whether all nodes are known to accept keys and properties that are not text; see `TextCheck`.
-    var allowsNonUTF8 = false
 
     package let alarms: Alarms
     package var queueAlarms: QueueAlarms { QueueAlarms(gateway: self) }

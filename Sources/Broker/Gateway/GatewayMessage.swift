@@ -18,7 +18,7 @@ package enum GatewayMessage: Sendable {
     case consumerAnswer(UInt64, isFound: Bool)
     /// Tells a queue's leader that a message is traced. It is sent after the commands that contain the message.
     case trace(String, in: GroupID)
-    /// The number of deduplication keys that the sender can keep per replica. Requires the feature `key_ceilings`.
+    /// The number of deduplication keys that the sender can keep per replica.
     case keyCeiling(Int)
 }
 

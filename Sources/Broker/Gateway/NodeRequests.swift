@@ -28,9 +28,9 @@ package final class NodeRequests {
     ///
     /// - Parameters:
     ///   - limit: the timeout, which is checked about every 100 ms.
-    ///   - answer: gets nil when the other node cannot be reached, runs an older release or does not answer in time.
+    ///   - answer: gets nil when the other node cannot be reached or does not answer in time.
     package func ask(_ other: NodeID, _ request: Bytes, within limit: Interval, _ answer: @escaping (Bytes?) -> Void) {
-        guard gateway.node.topology.isEnabled(.nodeQuestions), gateway.node.isUp(other) else { return answer(nil) }
+        guard gateway.node.isUp(other) else { return answer(nil) }
         let number = gateway.nextNumber()
         pending[number] = Request(node: other, deadline: gateway.now + limit, answer: answer)
         gateway.messaging.post(.rpc(.request(number, request)), to: GatewayID(node: other, loop: 0))

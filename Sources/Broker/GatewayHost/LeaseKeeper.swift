@@ -116,8 +116,7 @@ final class LeaseKeeper {
     }
 
     private func areRoutesFenced(through barrier: LogIndex) -> Bool {
-        !shard.topology.isEnabled(.fencedDeletions) || barrier <= status.fencedThrough
-            || shard.metadataQueries.isAppliedByRunningPeers(barrier)
+        barrier <= status.fencedThrough || shard.metadataQueries.isAppliedByRunningPeers(barrier)
     }
 
     private func answerRouteWaiters() {
@@ -141,18 +140,16 @@ final class LeaseKeeper {
             send(grant, to: peer)
         }
         setTimer(now: now)
+        renewIfDue(now: now)
         var next = LeaseStatus(
-            fencedThrough: lease.applied, isInMinority: timeWithoutMajority >= LeaseKeeper.minorityDelay)
+            fencedThrough: max(status.fencedThrough, lease.fencedThrough),
+            isInMinority: timeWithoutMajority >= LeaseKeeper.minorityDelay)
         next.voters = shard.chosenVoters
         for peer in shard.peerNodes {
             if case let state = shard.states[peer], state != .serving { next.nodeStates[peer] = state }
         }
-        if shard.topology.isEnabled(.fencedDeletions) {
-            renewIfDue(now: now)
-            next.expiry = lease.expiry
-            next.fencedThrough = max(status.fencedThrough, lease.fencedThrough)
-            next.skippedThrough = lease.skippedThrough
-        }
+        next.expiry = lease.expiry
+        next.skippedThrough = lease.skippedThrough
         guard next != status else { return }
         if next.fencedThrough != status.fencedThrough { newRoutes = newRoutes.filter { $1 > next.fencedThrough } }
         status = next

@@ -41,7 +41,7 @@ package final class MetadataRequests {
         _ command: TopologyCommand, _ completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
     ) {
         let proposal = Proposal(command: command, completion: completion)
-        guard shard.topology.isEnabled(.metadataQueries), shard.topology.outcome(ofRepeating: command) != nil else {
+        guard shard.topology.outcome(ofRepeating: command) != nil else {
             return submit(proposal)
         }
         // A repeated declaration needs no log entry, but this replica may lack a deletion that was acknowledged.

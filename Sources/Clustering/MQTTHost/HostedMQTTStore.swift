@@ -23,6 +23,7 @@ final class HostedMQTTStore: HostedMachine {
     var hasNoLiveEntries: Bool { machine.queues.messages.count == 0 }
     var nextTimeout: WallTime? { machine.nextTimeout }
     var servesOtherNodes: Bool { true }
+    var mayPropose: Bool { leader?.mayPropose ?? false }
 
     func apply(_ entry: Entry, now: Instant) {
         machine.planted = service.planted

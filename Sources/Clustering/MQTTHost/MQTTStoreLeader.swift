@@ -103,12 +103,17 @@ final class MQTTStoreLeader {
             hasNewestRules = true
             rules = .third(workPerStep: workPerStep, expiryLimit: host.configuration.mqttExpiryLimit)
         } else {
-            guard !hasProposedVersion2, host.topology.isEnabled(.mqttStore2) else { return }
+            guard !hasProposedVersion2, host.topology.hasReachedFloor else { return }
             hasProposedVersion2 = true
             rules = .second(workPerStep: workPerStep)
         }
-        if mqttStore.machine.rules.mayBeReplaced(by: rules) { propose(MQTTStoreBatch([.upgrade(rules)])) }
+        guard mqttStore.machine.rules.mayBeReplaced(by: rules) else { return }
+        let batch = MQTTStoreBatch([.upgrade(rules)])
+        replica.propose(upgrade: Proposal(headers: batch.header, bodies: batch.commands, commandCount: 1))
     }
+
+    /// The first version's rules only replay stored entries.
+    var mayPropose: Bool { hasNewestRules || hasProposedVersion2 || mqttStore.machine.rules.isVersion2 }
 
     private func proposeWaitingBatches() {
         if isServing && !hasNewestRules { proposeRules() }

@@ -42,6 +42,8 @@ package struct PeerLinkConfiguration: Sendable {
     package var secrets: [PeerSecret]
     /// The optional features of this release, announced to peers as bits.
     package var features: UInt64 = 0
+    /// The bits that a peer must announce.
+    package var requiredFeatures: UInt64 = 0
     /// The number of worker threads. If two nodes have the same number, their workers connect directly.
     package var workers = 0
     /// The TLS setup of the data connections; nil for plain text.
@@ -65,7 +67,7 @@ package struct PeerLinkConfiguration: Sendable {
     }
 
     /// A code that is equal on two nodes whose worker threads host the same Raft groups. The low byte is the number of
-    /// workers. The high byte says how groups are assigned: 0 for the modulo of release 0.2.0, and 1 for a hash.
+    /// workers. The high byte says how groups are assigned: 1 for a hash.
     var layout: UInt16 { workers == 0 ? 0 : 0x100 | UInt16(workers) }
 
     /// Returns this node's handshake parameters for a new connection, with a fresh nonce.
@@ -80,6 +82,7 @@ package struct PeerLinkConfiguration: Sendable {
         var parameters = PeerHandshake.Parameters(
             identity: identity, cluster: cluster, kind: kind, secrets: secrets, listen: listen, nonce: nonce.take())
         parameters.features = features
+        parameters.requiredFeatures = requiredFeatures
         parameters.positionAtStartup = positionAtStartup
         if kind == .data { parameters.workerCode = layout }
         parameters.attempt = attempt

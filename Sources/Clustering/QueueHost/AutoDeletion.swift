@@ -15,8 +15,6 @@ struct AutoDeletion {
     /// The time of the next check, which is scheduled in `QueueTimers.autoDeletions`.
     var nextCheck: Instant?
     var end = End.open
-    /// Whether this node is confirmed to be the leader, and may therefore delete the queue.
-    var leadershipCheck = LeadershipCheck.assumed
 
     enum End {
         case open
@@ -24,14 +22,6 @@ struct AutoDeletion {
         case sealing
         /// The deletion has been proposed to the metadata.
         case deleting
-    }
-
-    enum LeadershipCheck: Equatable {
-        /// The leadership is unconfirmed: another node may lead the queue and have clients.
-        case assumed
-        /// A quorum check of the leadership is in progress, with this request ID.
-        case asked(UInt64)
-        case confirmed
     }
 
     /// Returns nil for a queue that is never deleted automatically.

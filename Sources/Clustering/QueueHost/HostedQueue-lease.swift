@@ -69,11 +69,11 @@ extension HostedQueue {
         defer {
             if self.leadership?.autoDeletion?.end != .open { setDeletionTimer(at: retryTime) }
         }
-        if !machine.isSealed && host.topology.isEnabled(.sealedAutoDeletion) && !service.planted(.endsLeasesUnsealed) {
+        if !machine.isSealed && !service.planted(.endsLeasesUnsealed) {
             leadership.autoDeletion?.end = .sealing
             return propose { $0.sealUnused() }
         }
-        guard let record, machine.isSealed || confirmLeadership() else { return }
+        guard let record else { return }
         leadership.autoDeletion?.end = .deleting
         host.propose(.deleteQueue(vhost: record.vhost, name: record.name, expected: record.id))
     }
@@ -91,32 +91,6 @@ extension HostedQueue {
         let since = leadership?.autoDeletion?.deadLettersSince ?? host.now
         leadership?.autoDeletion?.deadLettersSince = since
         return host.now - since < AutoDeletion.deadLetterTimeout
-    }
-
-    /// Returns true if a quorum has just confirmed this leader; otherwise starts that check. Without it, a leader that
-    /// was paused and replaced could delete a queue that is in use.
-    private func confirmLeadership() -> Bool {
-        guard !replica.isVolatile, let autoDeletion = leadership?.autoDeletion else { return true }
-        switch autoDeletion.leadershipCheck {
-        case .asked: return false
-        case .confirmed:
-            leadership?.autoDeletion?.leadershipCheck = .assumed
-            return true
-        case .assumed:
-            let id = host.nextRequestID()
-            leadership?.autoDeletion?.leadershipCheck = .asked(id)
-            replica.confirmLeadership(id: id)
-            return false
-        }
-    }
-
-    /// Handles the followers' answer to `confirmLeadership`; `index` is nil if the request has failed.
-    func leadershipAnswered(_ id: UInt64, index: LogIndex?) {
-        guard leadership?.autoDeletion?.leadershipCheck == .asked(id) else { return }
-        // The check counts only if all committed entries are applied, because one of them may attach a consumer.
-        let isConfirmed = index.map { $0 <= replica.applied } ?? false
-        leadership?.autoDeletion?.leadershipCheck = isConfirmed ? .confirmed : .assumed
-        setDeletionTimer(at: index == nil ? retryTime : host.now)
     }
 
     private func setDeletionTimer(at time: Instant) {

@@ -56,9 +56,8 @@ extension HostedQueue {
         let isOverdue =
             !replica.hasUnapplied && machine.suspendedNodes.contains(gateway)
             && host.downSince(gateway).map { host.now - $0 >= Takeover.delay } ?? true
-        // Delay only from feature level 12: older gateways refuse a reconnected client instead of making it wait.
         if leadership.takeovers[gateway] == nil, !consumers.isEmpty || mayBeOpeningSession(gateway), !isOverdue,
-            !host.hasEnded(gateway), host.topology.isEnabled(.fencedDeletions)
+            !host.hasEnded(gateway)
         {
             let time = host.now + Takeover.delay
             leadership.takeovers[gateway] = time

@@ -208,6 +208,7 @@ final class HostedQueue: HostedMachine {
     func startServing() {
         guard let leadership else { return }
         proposeVersionAndRules()
+        if replica.hasUnapplied { replica.setNeedsFlush() }
         noteChange()
         leadership.storedCountAtStart = machine.traffic.stored
         leadership.port.caughtUp(machine: machine)
@@ -304,23 +305,27 @@ final class HostedQueue: HostedMachine {
 
     // MARK: Version and rules
 
+    /// The machine version of `FeatureLevel.floor`. The rules of earlier versions only replay stored entries.
+    private static let floorVersion: UInt32 = 8
+
+    var mayPropose: Bool {
+        leadership?.proposedVersion ?? 0 >= HostedQueue.floorVersion
+            || readMachine { $0.version >= HostedQueue.floorVersion }
+    }
+
     /// Proposes the newest machine version that all nodes support, and the rules that follow from the queue's arguments
     /// and policies, unless the machine has them already.
     func proposeVersionAndRules() {
         guard let leadership else { return }
         let topology = host.topology
-        if topology.isEnabled(.orderedQueueCommands) {
-            var newestVersion: UInt32 =
-                topology.isEnabled(.deadLettersBeforeDeletion) ? 4 : topology.isEnabled(.sealedAutoDeletion) ? 3 : 2
-            if topology.isEnabled(.queueBacklogBytes) { newestVersion = 5 }
-            if topology.isEnabled(.orderedRetries) { newestVersion = 6 }
-            if topology.isEnabled(.numberedDeadLetters) { newestVersion = 7 }
-            if topology.isEnabled(.deadLetterFloors) { newestVersion = 8 }
-            if topology.isEnabled(.largeTransactions) { newestVersion = 9 }
-            if max(machine.version, leadership.proposedVersion) < newestVersion {
-                leadership.proposedVersion = newestVersion
-                propose { $0.upgrade(to: newestVersion) }
-            }
+        let isNewest = topology.isEnabled(.largeTransactions) || service.planted(.ignoresFeatureLevel)
+        let newestVersion: UInt32 = isNewest ? 9 : HostedQueue.floorVersion
+        // Below the floor, the node may go back to a release that would ignore the upgrade.
+        if topology.hasReachedFloor, max(machine.version, leadership.proposedVersion) < newestVersion {
+            leadership.proposedVersion = newestVersion
+            var encoder = CommandEncoder()
+            encoder.upgrade(to: newestVersion)
+            replica.propose(upgrade: Proposal(encoder.take()))
         }
         guard host.isMetadataCurrent, let record else { return }
         proposeStreamRole(of: record, leadership)
@@ -332,7 +337,6 @@ final class HostedQueue: HostedMachine {
 
     /// Makes the machine a stream, or turns its archive on or off, as the queue's record and policies require.
     private func proposeStreamRole(of record: QueueRecord, _ leadership: QueueLeadership) {
-        guard host.topology.isEnabled(.streams) else { return }
         stream?.scheduleDueWork()
         let wantedRole = StreamSettings(of: record, in: host.topology).role
         // Until the leader serves, unapplied entries may change the role.
@@ -389,7 +393,6 @@ final class HostedQueue: HostedMachine {
     }
 
     func readIndexAnswered(_ id: UInt64, index: LogIndex?) {
-        leadershipAnswered(id, index: index)
         guard index == nil, let read = reads.removeValue(forKey: id) else { return }
         switch read {
         case .counts(let gateway, let requestID):

@@ -7,6 +7,8 @@
 package enum QueueHostBug: Sendable {
     /// An auto-delete or expiring queue accepts consumers until the metadata deletes it.
     case endsLeasesUnsealed
+    /// A leader proposes the newest machine version although some nodes lack it.
+    case ignoresFeatureLevel
     /// An orphaned spool (messages held for an unreachable node-local queue) is removed without storing its messages.
     case dropsOrphanedSpools
     /// During a memory alarm, every queue evicts the same fraction of its deduplication keys, however few it has.

@@ -25,7 +25,6 @@ extension QueueRules {
         if queue.hasClassicRules {
             deliveryLimit = nil
             delayedRetry = .disabled
-            // Older releases do not support `isClassic`, so set it only if the queue's record allows it.
             isClassic = queue.followsTypeRules
             let highest = UInt8(clamping: number("max-priority") ?? 0)
             maxPriority = isClassic && highest == 0 ? nil : highest
@@ -37,8 +36,7 @@ extension QueueRules {
         }
         if case .int(let limit)? = arguments["delivery-limit"] {
             deliveryLimit = limit < 0 ? nil : UInt32(clamping: limit)
-            hasExplicitDefaultLimit =
-                deliveryLimit == QueueRules.defaultLimit && topology.isEnabled(.extendedDeliveryLimit)
+            hasExplicitDefaultLimit = deliveryLimit == QueueRules.defaultLimit
             // A queue with unlimited retries redelivers without a delay by default.
             if limit < 0 { delayedRetry = .disabled }
         }
@@ -54,7 +52,7 @@ extension QueueRules {
         }
         delayedRetryMin = number("delayed-retry-min") ?? 0
         delayedRetryMax = number("delayed-retry-max")
-        if delayedRetry != .disabled, delayedRetry != .refused, topology.isEnabled(.exponentialRetries) {
+        if delayedRetry != .disabled, delayedRetry != .refused {
             delayedRetryMultiplier = UInt8(clamping: number("delayed-retry-multiplier") ?? 0)
             delayedRetryJitter = UInt8(min(number("delayed-retry-jitter") ?? 0, 100))
         }

@@ -10,9 +10,6 @@ package enum LinkFrame: Hashable, Sendable {
     case mark(UInt64, mayRepeat: Bool)
     /// From the link: the next message is stored with this exchange and routing key, of at most 255 bytes each.
     case origin(exchange: Bytes, key: Bytes)
-    /// From a link of version 0.2.0, which waits for the answer. It has no other effect.
-    case forget
-    case forgotten
     /// Sent before `basic.consume-ok` to a link that has sent `streamArgument`: its consumer's start position.
     case start(StreamStart)
 
@@ -30,8 +27,6 @@ package enum LinkFrame: Hashable, Sendable {
         case .mark: 20
         case .origin: 21
         case .start: 22
-        case .forget: 30
-        case .forgotten: 31
         }
     }
 
@@ -49,8 +44,6 @@ package enum LinkFrame: Hashable, Sendable {
                 self = .origin(
                     exchange: Bytes(copying: try reader.readShortBytes()),
                     key: Bytes(copying: try reader.readShortBytes()))
-            case 30: self = .forget
-            case 31: self = .forgotten
             default: throw .invalid("method")
             }
         } catch {
@@ -75,7 +68,6 @@ package enum LinkFrame: Hashable, Sendable {
                 writer.write(UInt8(truncatingIfNeeded: name.count))
                 writer.write(name)
             }
-        case .forget, .forgotten: break
         }
         writer.overwrite(at: start - 4, with: UInt32(writer.count - start).bigEndian)
         writer.write(FrameFormat.endOctet)

@@ -4,7 +4,7 @@ public import Primitives
 /// the parts without decoding them. ``EnvelopeHead`` writes it and ``MessageView`` reads it.
 ///
 ///     u8   origin             1 for a published message. 1 + N for a dead letter: the broker itself wrote the first N
-///                             entries of its header `x-death`. Since `ClusterFeature.returningStores`.
+///                             entries of its header `x-death`.
 ///     …    further keys       only if the first byte is 0: the origin, a u32 length, and `ExtraRoutingKeys`
 ///     u8   length, exchange   a short string, as in `basic.deliver`
 ///     u8   length, key        a short string, as in `basic.deliver`
@@ -36,7 +36,7 @@ public enum MessageFormat: UInt8, Sendable {
     case amqp091 = 0
     /// The body is a whole AMQP 1.0 message, as it arrived. The properties are the *broker's properties*: the fields of
     /// the message that queues act on, and the headers that the broker has set since. They take precedence over the
-    /// message's own sections. Written since `ClusterFeature.amqp10`. The formats 1 to 3 are those of streams.
+    /// message's own sections. The formats 1 to 3 are those of streams.
     case amqp10 = 4
 }
 

@@ -1,7 +1,6 @@
 public import Primitives
 
-/// The routing information for a message's dead letters that its headers do not hold. Written since
-/// `ClusterFeature.deadLettersBeforeDeletion`.
+/// The routing information for a message's dead letters that its headers do not hold.
 ///
 /// Layout: a u8 that is 1 if `ignoresCCHeader` is set, a varint count, then each hidden key after its varint length.
 public struct ExtraRoutingKeys: Hashable, Sendable {

@@ -21,7 +21,6 @@ package struct MQTTStoreRules: Hashable, Sendable {
     /// The operator's limit on the time that a session may be offline, in seconds; nil if none is set.
     private(set) var expiryLimit: UInt32?
 
-    /// These rules need the feature `mqttStore2`.
     package static func second(workPerStep: Int = MQTTStoreWork.limit, capacity: Int = maxCapacity) -> MQTTStoreRules {
         MQTTStoreRules(version: 2, workPerStep: workPerStep, capacity: capacity)
     }

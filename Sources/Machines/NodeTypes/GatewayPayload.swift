@@ -8,7 +8,6 @@ package enum GatewayPayload: UInt8, Sendable {
     case toMachine = 3
     /// A message between the topic bridges of two event loops, which pass published messages on to MQTT subscribers.
     case bridge = 4
-    /// A request for, or grant of, the lease that keeps a node with stale metadata from using deleted queues. Sent only
-    /// when `ClusterFeature.fencedDeletions` is enabled.
+    /// A request for, or grant of, the lease that keeps a node with stale metadata from using deleted queues.
     case lease = 5
 }

@@ -16,7 +16,7 @@ package struct StreamSettings: Sendable {
 
     package init(of record: QueueRecord, in topology: Topology) {
         let isStream = record.type == .stream
-        guard topology.isEnabled(.streams), isStream || !record.hasClassicRules else { return }
+        guard isStream || !record.hasClassicRules else { return }
         let arguments = topology.effectiveArguments(of: record)
         func number(_ name: String) -> UInt64? {
             if case .int(let value)? = arguments[name] { UInt64(exactly: value) } else { nil }

@@ -9,11 +9,11 @@ public enum ClientMessage: Sendable {
     /// Asks for the queue's message and consumer counts. It needs no prior handshake with the leader.
     case status(gateway: GatewayID, requestID: UInt64)
     /// Asks for the queue's message counts and the number of consumers that wait for a message. Unlike `status`, it
-    /// does not reset the queue's expiry. Requires the feature `links` on all nodes.
+    /// does not reset the queue's expiry.
     case demand(gateway: GatewayID, requestID: UInt64)
-    /// Pauses or resumes deliveries. Requires the feature `pausedDeliveries` on all nodes.
+    /// Pauses or resumes deliveries.
     case flow(FlowMessage)
-    /// Reads a stream from any of its replicas. Requires the feature `streams` on all nodes.
+    /// Reads a stream from any of its replicas.
     case stream(StreamReplicaRequest)
 
     /// The event loop that sent the message and gets the answer. Decoding checks that it is on the authenticated node.

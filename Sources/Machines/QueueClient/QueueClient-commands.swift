@@ -89,7 +89,7 @@ extension QueueClient {
     /// Cancels a consumer. Deliveries may arrive until the command with the returned sequence number is confirmed. The
     /// consumer's messages can still be acknowledged or requeued after that.
     /// - Parameter deliversPublishesFirst: whether the queue first delivers the session's published messages, so that
-    ///   the consumer can still receive them. Requires the feature `orderedQueueCommands`.
+    ///   the consumer can still receive them.
     @discardableResult
     public mutating func detach(_ session: SessionID, consumer: UInt32, deliversPublishesFirst: Bool = false) -> UInt64
     {

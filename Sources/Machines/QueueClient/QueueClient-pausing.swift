@@ -13,7 +13,7 @@ struct ControlMessages: Sendable {
 
 extension QueueClient {
     /// Asks the leader to withhold or resume a consumer's deliveries. The messages stay assigned to the consumer, and
-    /// those already in flight still arrive. Requires the feature `pausedDeliveries`.
+    /// those already in flight still arrive.
     ///
     /// A pause is not replicated. If the consumer is detached, the messages that it was never sent are requeued.
     public mutating func setPaused(_ session: SessionID, consumer: UInt32, _ isPaused: Bool) {

@@ -19,8 +19,6 @@ package enum QueueBug: Hashable, Sendable {
     case getIgnoresPause
     /// A job keeps its key after its delivery, so later publishes are discarded.
     case deliveryKeepsKey
-    /// A repeated move stores its messages again.
-    case ignoresReceipts
     /// The messages of an abandoned move are deleted instead of returning to the queue.
     case lapsedReservationIsLost
     /// `DeadLetterFloor` ignores the dead letters that the forwarding consumer holds.

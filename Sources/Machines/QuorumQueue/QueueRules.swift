@@ -66,7 +66,7 @@ public struct QueueRules: Hashable, Sendable {
     public var delayedRetryMultiplier: UInt8 = 0
     /// The percentage by which a retry delay may be shortened at random.
     public var delayedRetryJitter: UInt8 = 0
-    /// The queue-wide delivery limits and message groups. Non-default values require the feature `work_queues`.
+    /// The queue-wide delivery limits and message groups.
     public var limits = DeliveryLimits()
 
     public static let defaultLimit: UInt32 = 20

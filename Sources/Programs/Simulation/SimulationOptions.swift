@@ -23,7 +23,7 @@ package struct SimulationOptions: Sendable {
     package var hasSingleMessages: Bool
     /// Adds the `Applications`. One in three plain runs (`isPlain`) has them without this option.
     package var hasApplications: Bool
-    /// Starts with an earlier release, and upgrades it. One in six plain runs does so without this option.
+    /// Starts with the previous release, and upgrades it. One in six plain runs does so without this option.
     package var hasMixedReleases: Bool
     /// The runbooks that an operator follows in this run; nil if there is no operator.
     let operatorRole: OperatorRole?

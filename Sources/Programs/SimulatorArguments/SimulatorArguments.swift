@@ -62,7 +62,7 @@ package struct SimulatorArguments: ParsableArguments {
     @Flag(help: "Add subscribers, topic and headers routing, a delayed exchange, RPC, and blocked dead letters.")
     package var applications = false
 
-    @Flag(help: "Start with the feature level of an earlier release, and upgrade the nodes one by one.")
+    @Flag(help: "Start with the feature level of the previous release, and upgrade the nodes one by one.")
     package var mixedReleases = false
 
     @Flag(name: .customLong("operator"), help: "Add an operator who follows the runbooks, on three to seven nodes.")

@@ -11,7 +11,6 @@ package enum Subject: Hashable, Sendable {
     case exchange(vhost: Bytes, name: Bytes)
     /// Identified by name. Only the connection's node keeps this series, as the connection cannot outlive that node.
     case connection(String)
-    /// Releases without the feature `virtual_host_history` cannot read it.
     case virtualHost(Bytes)
 
     var isNode: Bool { if case .node = self { true } else { false } }

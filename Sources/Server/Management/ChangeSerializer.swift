@@ -39,12 +39,11 @@ extension NodeView {
         }
     }
 
-    /// Proposes a change that applies only if the state it was built on is unchanged, if the cluster supports that.
+    /// Proposes a change that applies only if the state it was built on is unchanged.
     func propose(_ change: @escaping @Sendable (NodeBroker) throws -> ConditionalChange) async throws -> TopologyOutcome
     {
         try await propose { broker -> TopologyCommand in
             let conditionalChange = try change(broker)
-            guard broker.topology.isEnabled(.conditionalChanges) else { return conditionalChange.command }
             return .ifUnchanged(conditionalChange.basis, conditionalChange.command)
         }
     }

@@ -181,14 +181,13 @@ struct NodeTotals: Codable, Sendable {
     /// The message counts cover the queues that the node leads.
     var messagesReady: Int
     var messagesUnacknowledged: Int
-    /// The growth of the ready count, in messages per second; nil from an older release.
+    /// The growth of the ready count, in messages per second.
     var readyRate: Double?
     var unacknowledgedRate: Double?
     var messages: [CountWithRate]
     var churn: [CountWithRate]
     var listeners: [ListenerView]
-    /// Older releases report neither `protocols` nor `faults`.
-    var protocols: [ProtocolTotals]?
+    var protocols: [ProtocolTotals]
     var faults: [ConfigurationFault]?
 
     var held: HeldMessages {
@@ -202,7 +201,7 @@ struct TotalsRequest: NodeRequest {
     static let name = "totals"
     var visitsManyQueues: Bool { true }
 
-    /// The queues that the asking node counts itself. Older releases ignore this field.
+    /// The queues that the asking node counts itself.
     var excluded: [UInt64]?
 
     private struct Part: Sendable {

@@ -49,7 +49,7 @@ package final class NodeBroker {
     package var clusterName: String { topology.clusterName ?? configuredName }
     private let configuredName: String
     var isAnnounced: Bool { wiring.announcer.isAnnounced }
-    private var zonesDeadline: Instant?
+    private var peersDeadline: Instant?
 
     /// - Parameters:
     ///   - record: how this node is listed in the cluster's metadata.
@@ -97,18 +97,19 @@ package final class NodeBroker {
     /// Stops I/O on stream files. Call it before closing the node's log store.
     package func closeStreamFiles() -> EventLoopFuture<Void> { streamFiles.stop() }
 
-    /// Whether to wait for the other nodes' availability zones, without which a new cluster would misplace its first
-    /// queues. The wait ends two seconds after the first call, because some nodes may have no zone.
-    package func awaitsZones() -> Bool {
-        guard shard.expectsZones else { return false }
-        let deadline = zonesDeadline ?? instant + Interval.seconds(2)
-        zonesDeadline = deadline
+    /// Whether to wait for the other nodes' zones and features, without which a new cluster would misplace its first
+    /// queues. The wait ends two seconds after the first call, because some nodes may have no zone, or be down.
+    package func awaitsPeers() -> Bool {
+        guard shard.expectsZones || shard.expectsFeatures else { return false }
+        let deadline = peersDeadline ?? instant + Interval.seconds(2)
+        peersDeadline = deadline
         return instant < deadline
     }
 
     private func updateReadiness() {
         guard !isReady, isAnnounced, topology.isBootstrapped, !awaitsDefinitions else { return }
-        guard !shard.isZonePending, !awaitsZones() else { return }
+        guard !shard.isZonePending, !awaitsPeers() else { return }
+        invariant(topology.hasReachedFloor, "no announcement is applied below the floor")
         isReady = true
         initialPolicies = topology.allPolicies
         onReady?()

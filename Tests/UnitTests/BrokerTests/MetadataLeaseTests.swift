@@ -170,19 +170,6 @@ import Testing
         #expect(nodes.leases[0].expiry == nodes.now + .milliseconds(1_400))
     }
 
-    @Test func messagesFromThePreviousReleaseImplyTheMaximumGrant() throws {
-        var nodes = try steadyStateNodes()
-        let request = nodes.leases[0].request(suspectsReceiver: false, now: nodes.now).encoded()
-        let old = try LeaseMessage(decoding: request[0..<request.count - 8])
-        nodes.leases[1].receive(old, from: NodeID(1), now: nodes.now)
-        let grant = try #require(nodes.leases[1].advance(now: nodes.now).first).message.encoded()
-        #expect(nodes.leases[1].nextClearing == nodes.now + .milliseconds(2_100))
-        guard case .grant(_, let barrier, let skipped) = try LeaseMessage(decoding: grant[0..<grant.count - 16]) else {
-            throw DecodingFailure.invalid("grant")
-        }
-        #expect(barrier == LogIndex(2) && skipped == barrier)
-    }
-
     @Test(arguments: 1...6 as ClosedRange<UInt64>)
     func aNodeWithALeaseHasAppliedEveryFencedDeletion(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)

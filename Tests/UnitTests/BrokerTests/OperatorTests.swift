@@ -160,7 +160,7 @@ import Topology
     }
 
     @Test func declarationsAreValidatedLikeThoseOfClients() throws {
-        let cluster = TestCluster(nodes: 3, level: .first)
+        let cluster = TestCluster(nodes: 3)
         let gateway = cluster[2].gateway
         func declare(
             _ name: String, durable: Bool = true, autoDelete: Bool = false, _ arguments: FieldTable = [:]
@@ -191,10 +191,6 @@ import Topology
         #expect(declarationError("") == "a queue name must be 1 to 255 bytes long")
         #expect(declarationError(String(repeating: "q", count: 256)) == "a queue name must be 1 to 255 bytes long")
         #expect(declarationError("q", ["x-queue-type": "ring"])?.hasSuffix("invalid value 'ring'") == true)
-        #expect(declarationError("q", ["x-queue-type": "stream"])?.hasPrefix("upgrade all nodes first") == true)
-        for filter: FieldTable in [["x-subscription-selector": "n = 1"], ["x-subscription-no-local": "client"]] {
-            #expect(declarationError("q", filter)?.hasPrefix("upgrade all nodes first: 'topic_selectors'") == true)
-        }
         #expect(
             declarationError("q", ["x-subscription-selector": "n ="])?.hasPrefix("invalid arg 'x-subscription-sel")
                 == true)

@@ -12,10 +12,8 @@ import Topology
     private let cluster: TestCluster
     private let client: TestClient
 
-    init() { self.init(level: .newest) }
-
-    private init(level: FeatureLevel) {
-        cluster = TestCluster(nodes: 2, level: level)
+    init() {
+        cluster = TestCluster(nodes: 2)
         client = TestClient.open(cluster)
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "x", durable: true)))
     }
@@ -225,9 +223,7 @@ import Topology
         #expect(target.machine.messagesReady == 31 && source.machine.messagesUnacknowledged == 0)
     }
 
-    /// At the first feature level the two queues deadlock, until their leaders upgrade them.
-    @Test(arguments: [true, false]) mutating func fullQueuesInADeadLetterCycleDrain(isUpgraded: Bool) {
-        if !isUpgraded { self = Self(level: .first) }
+    @Test func fullQueuesInADeadLetterCycleDrain() {
         declare("work", key: "retry", length: 200)
         declare("retry", key: "work", ttl: 0, length: 200)
         // The worker rejects more messages than fit into both queues and their in-flight dead letters.
@@ -238,13 +234,7 @@ import Topology
         worker.send(.basicNack(BasicNack(deliveryTag: 1_800, multiple: true, requeue: false)))
         cluster.tick(5_000)
         let consumer = TestClient.open(cluster)
-        if !isUpgraded {
-            #expect(consume("work", by: consumer).isEmpty)
-            // The nodes reconnect with the newest release.
-            cluster.reset(1, 2)
-            cluster.tick(3_000)
-        }
-        let arrivedBodies = isUpgraded ? consume("work", by: consumer) : bodies(consumer)
+        let arrivedBodies = consume("work", by: consumer)
         #expect(arrivedBodies.compactMap { Int($0) }.sorted() == Array(1...1_800))
     }
 }

@@ -18,7 +18,9 @@ import Topology
     @Test(arguments: [false, true]) func messagesWaitInTheQueueWhileTheClientDoesNotRead(noAck: Bool) {
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 20_000
-        let cluster = TestCluster(nodes: 2, level: .first, configuration: configuration)
+        configuration.resourceLimits.minQuota = 10_000
+        configuration.resourceLimits.memory = 0
+        let cluster = TestCluster(nodes: 2, configuration: configuration)
         publish(200, cluster)
         let client = TestClient.open(cluster)
         client.isWritable = false
@@ -39,7 +41,9 @@ import Topology
     @Test func otherConsumersGetTheMessagesThatASlowClientDoesNotRead() {
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 20_000
-        let cluster = TestCluster(nodes: 2, level: .first, configuration: configuration)
+        configuration.resourceLimits.minQuota = 10_000
+        configuration.resourceLimits.memory = 0
+        let cluster = TestCluster(nodes: 2, configuration: configuration)
         let slowClient = TestClient.open(cluster)
         let quick = TestClient.open(cluster)
         publish(1, cluster)

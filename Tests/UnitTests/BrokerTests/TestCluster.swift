@@ -86,7 +86,7 @@ final class TestCluster {
             for peer in nodes where peer !== node {
                 link(node, to: peer, knowing: level)
                 node.shard.nodeUp(peer.nodeID, peer.incarnation, now: now)
-                node.shard.clock.receive(nil, sequence: 1, from: peer.nodeID, now: now)
+                node.shard.clock.receive(peer.wallTime, sequence: 1, from: peer.nodeID, now: now)
                 node.wiring.handle(.nodeUp(peer.nodeID))
             }
         }

@@ -234,7 +234,7 @@ import Topology
 
     /// The queue's length limit changes before the metadata that the commit checked reflects the change.
     @Test(arguments: [false, true]) func limitAppliedDuringACommitDoesNotLoseItsJob(isUpgraded: Bool) {
-        let cluster = TestCluster(nodes: 2, level: isUpgraded ? .newest : .first)
+        let cluster = TestCluster(nodes: 2, level: isUpgraded ? .newest : .floor)
         let client = start(cluster)
         let other = TestClient.open(cluster)
         for body in ["job", "filler"] { other.publish(body, key: "q") }
@@ -244,8 +244,7 @@ import Topology
         client.publish("result", key: "q")
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.send(.txCommit(TxCommit()))
-        let refusal = "channel.close 406 PRECONDITION_FAILED - \(Transaction.partialCommit.text)"
-        #expect(client.read() == [isUpgraded ? "tx.commit-ok" : refusal])
+        #expect(client.read() == ["tx.commit-ok"])
         // The filler, and either the result or the job.
         #expect(cluster.queue("q")?.machine.messagesReady == 2)
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 0)

@@ -45,7 +45,7 @@ import Topology
     }
 
     @Test func durableAutoDeleteQueueOfAnEarlierLevelStaysLocalAndCanBeDeclaredAgain() {
-        let cluster = TestCluster(nodes: 2, level: ClusterFeature.deadLetterFloors.level)
+        let cluster = TestCluster(nodes: 2, level: .floor)
         func declare(_ name: String, through node: Int) -> Bool? {
             let client = TestClient.open(cluster, node: node)
             client.send(.queueDeclare(QueueDeclare(queue: name, durable: true, autoDelete: true)))

@@ -79,12 +79,4 @@ import Topology
         #expect(try contents(of: "q") == [Self.unknown])
         #expect(try contents(of: history) == [Self.unknown])
     }
-
-    @Test mutating func unknownFormatIsNotRestoredWhileOlderNodesMightDiscardIt() throws {
-        cluster = TestCluster(nodes: 2, level: .first)
-        client = TestClient.open(cluster)
-        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        #expect(try restore(into: "q") == .unknownFormat(7))
-        #expect(cluster.queue("q")?.machine.messagesReady == 0)
-    }
 }

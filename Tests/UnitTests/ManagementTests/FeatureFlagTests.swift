@@ -8,9 +8,11 @@ import Topology
     @Test func pendingFeatureIsShownAsDisabled() throws {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        let json = String(decoding: try encoder.encode(FeatureFlagView(.membership, Topology())), as: UTF8.self)
+        let flag = FeatureFlagView(.replicatedAutoDelete, Topology())
+        let json = String(decoding: try encoder.encode(flag), as: UTF8.self)
         #expect(
-            json == #"{"desc":"Nodes can join and leave, and replicas can move between nodes","doc_url":"","#
-                + #""name":"cluster_membership","provided_by":"warren","stability":"stable","state":"disabled"}"#)
+            json == #"{"desc":"Durable auto-delete queues are replicated","doc_url":"","#
+                + #""name":"replicated_auto_delete_queues","provided_by":"warren","#
+                + #""stability":"stable","state":"disabled"}"#)
     }
 }

@@ -121,6 +121,6 @@ import Testing
         try await node.stop()
         #expect(sample != nil && requests.count == 4)
         #expect(requests.last?.hasPrefix("GET /api/queues?page=250&page_size=40&") == true)
-        #expect(requests.last?.contains("&most=messages_ready&") == true)
+        #expect(requests.last?.contains("&most=messages_ready ") == true)
     }
 }

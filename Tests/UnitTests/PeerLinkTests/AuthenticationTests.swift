@@ -8,12 +8,11 @@ import Testing
 @Suite(.serialized, .timeLimit(.minutes(2))) struct AuthenticationTests {
     private typealias Pair = (dialler: HandshakeSide, acceptor: HandshakeSide)
 
-    /// Creates the two sides of a connection. The acceptor speaks protocols up to `newest`.
+    /// Creates the two sides of a connection.
     private func handshakeSides(
-        _ kind: PeerConnectionKind = .heartbeat, newest: UInt16 = 3, nonce: UInt8 = 0xb
+        _ kind: PeerConnectionKind = .heartbeat, nonce: UInt8 = 0xb
     ) throws -> Pair {
-        var accepting = try parameters(2, nonce: nonce, kind: kind)
-        accepting.protocols = 1...newest
+        let accepting = try parameters(2, nonce: nonce, kind: kind)
         return (
             HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 0xa, kind: kind))),
             HandshakeSide(PeerHandshake(accepting: accepting))
@@ -60,17 +59,6 @@ import Testing
             #expect(try deliverRefusal(unsigned: payload, try handshakeSides(.heartbeat)) == [nil, nil])
             #expect(try deliverRefusal(unsigned: payload, try handshakeSides(.data)) == [nil, nil])
         }
-        let harmless = PeerRefusal(code == .stale ? .stale : .malformed, "")
-        #expect(
-            try deliverRefusal(unsigned: plainPayload, try handshakeSides(.heartbeat, newest: 2)) == [
-                harmless, harmless,
-            ])
-        // A node of the previous release sends its final refusals to an upgraded node in this form.
-        let originalRefusal = PeerRefusal(code, "", known: Incarnation(9))
-        #expect(
-            try deliverRefusal(unsigned: plainPayload, try handshakeSides(.data, newest: 2)) == [
-                originalRefusal, originalRefusal,
-            ])
     }
 
     @Test func signedFrameIsAcceptedOnceAndOnlyOnItsConnection() throws {
@@ -100,8 +88,8 @@ import Testing
     }
 
     @Test func theProofCoversBothCertificates() throws {
-        func handshakeSucceeds(diallerSees: String, acceptorSees: String, newest: UInt16 = 3) throws -> Bool {
-            var pair = try handshakeSides(.data, newest: newest)
+        func handshakeSucceeds(diallerSees: String, acceptorSees: String) throws -> Bool {
+            var pair = try handshakeSides(.data)
             pair.dialler.handshake.certificates = .init(own: Bytes("one"), peer: Bytes(diallerSees))
             pair.acceptor.handshake.certificates = .init(own: Bytes("two"), peer: Bytes(acceptorSees))
             pair = try completeHandshake(pair)
@@ -110,31 +98,13 @@ import Testing
         #expect(try handshakeSucceeds(diallerSees: "two", acceptorSees: "one"))
         #expect(try !handshakeSucceeds(diallerSees: "proxy", acceptorSees: "one"))
         #expect(try !handshakeSucceeds(diallerSees: "two", acceptorSees: "proxy"))
-        #expect(try handshakeSucceeds(diallerSees: "proxy", acceptorSees: "proxy", newest: 2))
     }
 
-    @Test func protocolTwoWireFormatIsUnchanged() throws {
-        var dialling = try parameters(1, nonce: 0xa)
-        var accepting = try parameters(2, nonce: 0xb)
-        dialling.protocols = 1...2
-        accepting.protocols = 1...2
-        var dialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), dialling), bootstrap: "x")
-        dialler.handshake.certificates = .init(own: Bytes("one"), peer: Bytes("two"))
-        dialler = try completeHandshake((dialler, HandshakeSide(PeerHandshake(accepting: accepting)))).dialler
-        let sent = try frames(Bytes(dialler.sent.flatMap { $0.toArray() })).map { hexString($0.payload) }
-        #expect(Array(sent.dropFirst()) == ["498a6de40f51451b11cf852486bdce5249993a83de144a8e3b27fb4d03aeb511", "78"])
-        var authenticator = dialler.handshake.authenticator
-        let heartbeat = try sign("beat", with: &authenticator)
-        #expect(heartbeat.payload == Bytes("beat"))
-    }
-
-    @Test(arguments: [2, 3] as [UInt16])
-    func unsignedHeartbeatIsAcceptedOnlyFromOlderPeer(newest: UInt16) async throws {
+    @Test func unsignedHeartbeatIsRefused() async throws {
         try await withGroup { group in
             let node = try await startNodeForFakePeer(group)
             var parameters = try fakeParameters(incarnation: 1)
             parameters.kind = .heartbeat
-            parameters.protocols = 1...newest
             let directoryID = parameters.identity.directoryID
             var connection = try await FakePeer.open(parameters, port: node.port, on: group.next())
             let genuine = connection.heartbeat(frame: 5)
@@ -144,7 +114,7 @@ import Testing
             while connection.channel.isActive, try await node.run({ $0.frames(of: directoryID).last?.frame }) != 99 {
                 await Task.yield()
             }
-            #expect(try await node.run { $0.frames(of: directoryID).last?.frame } == (newest == 2 ? 99 : 5))
+            #expect(try await node.run { $0.frames(of: directoryID).last?.frame } == 5)
             try await node.stop()
         }
     }

@@ -9,9 +9,9 @@ import Testing
     }
 
     /// Drains the backlog into frames.
-    private func frames(_ backlog: inout PeerBacklog, announcesMessageLength: Bool) -> [PeerFrame] {
+    private func frames(_ backlog: inout PeerBacklog) -> [PeerFrame] {
         var frames: [PeerFrame] = []
-        while let piece = backlog.next(announcesMessageLength: announcesMessageLength) {
+        while let piece = backlog.next() {
             var writer = ByteWriter()
             if let total = piece.total { writer.write(UInt32(total)) }
             for part in piece.parts { writer.write(part) }
@@ -25,8 +25,7 @@ import Testing
         return frames
     }
 
-    @Test(arguments: [true, false])
-    func chunkedMessagesAreReassembledInOrder(announcesMessageLength: Bool) throws {
+    @Test func chunkedMessagesAreReassembledInOrder() throws {
         let chunk = PeerFrame.chunkSize
         let whole = PeerFrame.unchunkedMessageLimit
         let messages: [[Bytes]] = [
@@ -40,10 +39,10 @@ import Testing
         }
         let total = messages.joined().reduce(0) { $0 + $1.count }
         #expect(backlog.byteCount == total)
-        let frames = frames(&backlog, announcesMessageLength: announcesMessageLength)
+        let frames = frames(&backlog)
         #expect(backlog.isEmpty && backlog.byteCount == 0)
         #expect(frames.allSatisfy { $0.payload.count <= whole && (!$0.isContinued || $0.payload.count <= chunk + 4) })
-        #expect(frames.count { $0.hasMessageLength } == (announcesMessageLength ? 4 : 0))
+        #expect(frames.count { $0.hasMessageLength } == 4)
 
         var reader = PeerFrameReader(limit: PeerFrame.maximumPayload)
         var assembler = PeerMessageAssembler(limit: 8 << 20)
@@ -94,9 +93,8 @@ import Testing
         #expect(try twice.add(chunk(8, 3, isContinued: true)) == nil)
         #expect(throws: PeerFrameFailure.chunks) { _ = try twice.add(chunk(8, 3, isContinued: true)) }
 
-        var lateLengthAssembler = PeerMessageAssembler(limit: 10)
-        #expect(try lateLengthAssembler.add(chunk(nil, 3, isContinued: true)) == nil)
-        #expect(throws: PeerFrameFailure.chunks) { _ = try lateLengthAssembler.add(chunk(8, 3, isContinued: true)) }
+        var unannounced = PeerMessageAssembler(limit: 10)
+        #expect(throws: PeerFrameFailure.chunks) { _ = try unannounced.add(chunk(nil, 3, isContinued: true)) }
 
         var alone = PeerMessageAssembler(limit: 10)
         #expect(throws: PeerFrameFailure.chunks) { _ = try alone.add(chunk(3, 3, isContinued: false)) }

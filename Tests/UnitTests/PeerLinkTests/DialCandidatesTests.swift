@@ -41,12 +41,10 @@ import Testing
             candidates.opened(.data, .dialled, listen: try address(everywhere))
             #expect(candidates.all.map(\.description) == ["10.0.0.2:1", "10.0.0.2:7"])
         }
-        // An older release advertises no address. A peer that advertises port 0 is treated the same way.
-        var older = DialCandidates(try address("10.0.0.2:1"))
-        older.opened(.data, .accepted(from: "10.9.0.2"), listen: nil)
-        #expect(dialRound(&older) == ["10.0.0.2:1", "10.9.0.2:1"])
-        older.opened(.data, .accepted(from: nil), listen: try address("10.0.0.2:0"))
-        #expect(dialRound(&older) == ["10.0.0.2:1", "10.9.0.2:1"])
+        // Port 0 is no address.
+        var unbound = DialCandidates(try address("10.0.0.2:1"))
+        unbound.opened(.data, .accepted(from: "10.9.0.2"), listen: try address("10.0.0.2:0"))
+        #expect(dialRound(&unbound) == ["10.0.0.2:1", "10.9.0.2:1"])
     }
 
     @Test func successfulAddressIsPreferredPerConnectionKind() throws {
@@ -92,7 +90,7 @@ import Testing
         var dialled: [String?] = []
         for _ in 0..<6 {
             dialled.append(candidates.next(for: .heartbeat)?.host)
-            candidates.opened(.data, .accepted(from: "10.0.0.4"), listen: nil)
+            candidates.opened(.data, .accepted(from: "10.0.0.4"), listen: try address("b:1"))
             #expect(candidates.failed(.heartbeat, "no answer") == nil)
         }
         #expect(dialled == hosts + hosts)

@@ -92,18 +92,12 @@ func hexString(_ bytes: Bytes) -> String {
         }
     }
 
-    @Test func chunksAreAssembledUpToLimit() throws {
+    @Test func aWholeMessageIsLimitedToo() throws {
         var assembler = PeerMessageAssembler(limit: 10)
-        func chunk(_ text: String, _ isContinued: Bool) -> PeerFrame {
-            PeerFrame(kind: .message, isContinued: isContinued, payload: Bytes(text))
+        #expect(try assembler.add(PeerFrame(kind: .message, payload: Bytes("0123456789"))) == Bytes("0123456789"))
+        #expect(throws: PeerFrameFailure.messageTooLong(limit: 10)) {
+            _ = try assembler.add(PeerFrame(kind: .message, payload: Bytes("0123456789x")))
         }
-        #expect(try assembler.add(chunk("whole", false)) == Bytes("whole"))
-        #expect(try assembler.add(chunk("abc", true)) == nil)
-        #expect(try assembler.add(chunk("def", true)) == nil)
-        #expect(try assembler.add(chunk("g", false)) == Bytes("abcdefg"))
-        #expect(try assembler.add(chunk("0123456789", false)) == Bytes("0123456789"))
-        #expect(try assembler.add(chunk("012345", true)) == nil)
-        #expect(throws: PeerFrameFailure.messageTooLong(limit: 10)) { _ = try assembler.add(chunk("6789x", false)) }
     }
 
     @Test func heartbeatRoundTripsIgnoresExtraBytesAndRejectsTruncation() throws {
@@ -121,24 +115,10 @@ func hexString(_ bytes: Bytes) -> String {
         #expect(try decode(bytes) == heartbeat)
         #expect(try decode(bytes + [1, 2, 3]) == heartbeat)
         for count in 0..<bytes.count {
-            // Skip the lengths that are valid heartbeats of older releases.
-            let older = FrameTests.olderHeartbeat.count / 2
-            if count == older || count == older + 8 || count == older + 16 { continue }
             #expect(throws: DecodingFailure.truncated) { _ = try decode(Array(bytes[0..<count])) }
         }
-        var older = heartbeat
-        older.failureTimeout = nil
-        let withClock = FrameTests.olderHeartbeat + "0000000002000000" + "0000000000020000"
-        #expect(hexString(encoded(older)) == withClock)
-        #expect(try decode(encoded(older).toArray()) == older)
-        older.wall = nil
-        #expect(hexString(encoded(older)) == FrameTests.olderHeartbeat + "0000000002000000")
-        older.frame = nil
-        #expect(hexString(encoded(older)) == FrameTests.olderHeartbeat)
-        #expect(hexString(Bytes(bytes)) == withClock + "0700000000000000")
-        #expect(try decode(encoded(older).toArray()) == older)
-        older.frame = 0
-        #expect(try decode(encoded(older).toArray()).frame == 0)
+        let start = "03000900000000000000000100004d00000000000000404b4c00000000000094357700000000ffffffffffffffff"
+        #expect(hexString(Bytes(bytes)) == start + "0000000002000000" + "0000000000020000" + "0700000000000000")
     }
 
     private func encoded(_ heartbeat: Heartbeat) -> Bytes {
@@ -146,10 +126,6 @@ func hexString(_ bytes: Bytes) -> String {
         heartbeat.encode(into: &writer)
         return writer.take()
     }
-
-    /// A heartbeat as encoded by releases without the `frame` field.
-    private static let olderHeartbeat =
-        "03000900000000000000000100004d00000000000000404b4c00000000000094357700000000ffffffffffffffff"
 
     @Test func onlyValidPreambleOpensConnection() {
         func parse(_ bytes: [UInt8]) -> PeerConnectionKind? { bytes.withUnsafeBytes { PeerPreamble.parse($0) } }

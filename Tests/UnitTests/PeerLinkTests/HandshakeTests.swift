@@ -188,6 +188,18 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
         #expect(echo.refused?.code == .secret)
     }
 
+    /// The older node must not get a code on which it exits.
+    @Test(arguments: [true, false]) func aPeerWithoutTheRequiredFeaturesIsToldHowToUpgrade(olderDials: Bool) throws {
+        let (dialler, acceptor) = try pair { first, second in
+            (first.features, first.requiredFeatures) = olderDials ? (0b01, 0) : (0b11, 0b11)
+            (second.features, second.requiredFeatures) = olderDials ? (0b11, 0b11) : (0b01, 0)
+        }
+        let refusal = try #require((olderDials ? acceptor : dialler).refused)
+        #expect(refusal.code == .version && !refusal.isFinal)
+        #expect(refusal.text.contains("stop all nodes and upgrade them together"))
+        #expect(dialler.established == nil && acceptor.established == nil)
+    }
+
     @Test func disjointProtocolVersionsAreRefused() throws {
         let (dialler, acceptor) = try pair { first, second in
             first.protocols = 1...2
@@ -301,10 +313,9 @@ func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSid
         }
         #expect(
             try refusal(of: PeerFrame(kind: .hello, isContinued: true, payload: hello.payload))?.code == .malformed)
-        // Skip the lengths that are valid hellos of older releases.
+        // A node that is being recovered sends no position.
         let withoutFound = hello.payload.count - 12
-        let withoutListen = withoutFound - validParameters.listen.host.utf8.count - 3
-        for count in 0..<hello.payload.count where count != withoutFound && count != withoutListen {
+        for count in 0..<hello.payload.count where count != withoutFound {
             let truncatedFrame = PeerFrame(kind: .hello, payload: hello.payload[0..<count])
             #expect(try refusal(of: truncatedFrame)?.code == .malformed)
         }

@@ -117,9 +117,6 @@ import Testing
         #expect(clock.isKnown && clock[start] == ClusterClockTests.correct && clock.error == 90_000)
         clock.forget(NodeID(2))
         #expect(clock[start] == ClusterClockTests.correct)
-        // A peer of an older release sends heartbeats without a wall time.
-        clock.record(nil, of: NodeID(3), sequence: 1, at: start)
-        #expect(clock[start] == ClusterClockTests.wallTimeAhead(90_000))
         var alone = ClusterClock()
         alone.size = 3
         alone.record(ClusterClockTests.correct, at: start)

@@ -22,7 +22,7 @@ import Testing
         let main: Shard
         let workers: [WorkerShard]
 
-        init(of count: UInt16, opensOnUse: Bool = true) {
+        init(of count: UInt16) {
             var configuration = ShardConfiguration()
             configuration.shards = 2
             let recovered = RecoveredDirectory(
@@ -38,9 +38,7 @@ import Testing
             }
             let peer = PeerIdentity(
                 node: NodeID(2), directoryID: ToyNodes.directoryID(NodeID(2)), incarnation: Incarnation(1))
-            var route = PeerRoute(peer: peer, attempt: 1)
-            route.opensOnUse = opensOnUse
-            main.workers.peerLinkOpened(to: peer.node, route: route)
+            main.workers.peerLinkOpened(to: peer.node, route: PeerRoute(peer: peer, attempt: 1))
             self.main = main
             self.workers = workers
         }
@@ -57,10 +55,8 @@ import Testing
         }
     }
 
-    @Test func aSmallClusterOrAnOlderPeerIsConnectedAtOnce() {
+    @Test func aSmallClusterIsConnectedAtOnce() {
         #expect(Node(of: 3).tick().opened == [1, 1])
-        let older = Node(of: 9, opensOnUse: false).tick()
-        #expect(older.opened == [1, 1] && older.relayed.isEmpty)
     }
 
     @Test func firstMessageOpensConnectionOnBothEnds() throws {

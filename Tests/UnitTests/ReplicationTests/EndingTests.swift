@@ -10,9 +10,8 @@ import Topology
 
 /// The lifetime of transient (node-local), auto-delete and expiring queues.
 @Suite struct EndingTests {
-    private func makeCluster(knowing level: FeatureLevel = .first) -> ToyNodes {
+    private func makeCluster() -> ToyNodes {
         let nodes = ToyNodes()
-        for node in ToyNodes.nodes where level > .first { nodes.levels[node] = level }
         nodes.found()
         nodes.advance(milliseconds: 50)
         for node in ToyNodes.nodes {
@@ -146,15 +145,14 @@ import Topology
     }
 
     /// Otherwise publishers to those queues would wait forever.
-    @Test(arguments: [FeatureLevel.first, .newest])
-    func transientQueuesOfUnreachableNodeAreDeleted(level: FeatureLevel) throws {
-        let nodes = makeCluster(knowing: level)
+    @Test func transientQueuesOfUnreachableNodeAreDeleted() throws {
+        let nodes = makeCluster()
         let queue = try #require(nodes.declareQueue(placement: transient(3)))
         let other = try #require(nodes.declareQueue("other"))
         nodes.cut(NodeID(3))
-        nodes.advance(seconds: level == .first ? 2 : 59)
+        nodes.advance(seconds: 59)
         #expect(exists(queue, nodes))
-        nodes.advance(seconds: level == .first ? 2 : 5)
+        nodes.advance(seconds: 5)
         #expect(!exists(queue, nodes) && exists(other, nodes))
         // The node was only partitioned and keeps running.
         nodes.heal(NodeID(3))
@@ -166,7 +164,7 @@ import Topology
 
     @Test(arguments: [true, false])
     func redeclaringDeletesTransientQueueEarlyIfOwnerIsUnreachable(isHeard: Bool) throws {
-        let nodes = makeCluster(knowing: .newest)
+        let nodes = makeCluster()
         let ownedQueue = try #require(nodes.declareQueue(placement: transient(3)))
         let other = try #require(nodes.declareQueue("other", placement: transient(3)))
         if isHeard { nodes.cutLink(NodeID(1), NodeID(3)) } else { nodes.cut(NodeID(3)) }
@@ -179,7 +177,7 @@ import Topology
     }
 
     @Test func earlyDeletionIsCancelledWhenOwnerReturns() throws {
-        let nodes = makeCluster(knowing: .newest)
+        let nodes = makeCluster()
         let queue = try #require(nodes.declareQueue(placement: transient(3)))
         nodes.cut(NodeID(3))
         nodes.declareQueue(placement: transient(1))
@@ -236,9 +234,9 @@ import Topology
         #expect(!exists(queue, nodes))
     }
 
-    @Test(arguments: [true, false], [FeatureLevel.first, .newest])
-    func anUnusedQueueExpires(isReplicated: Bool, level: FeatureLevel) throws {
-        let nodes = makeCluster(knowing: level)
+    @Test(arguments: [true, false])
+    func anUnusedQueueExpires(isReplicated: Bool) throws {
+        let nodes = makeCluster()
         let queue = try #require(
             nodes.declareQueue(
                 arguments: ["x-expires": .int(1_000)],
@@ -265,7 +263,7 @@ import Topology
 
     /// The queue's deletion is proposed, and the proposal is lost in a leader change.
     @Test func queueExpiresAfterItsDeletionProposalIsLost() throws {
-        let nodes = makeCluster(knowing: .newest)
+        let nodes = makeCluster()
         let queue = try #require(nodes.declareQueue(arguments: ["x-expires": .int(1_000)]))
         nodes.stalled = [NodeID(2), NodeID(3)]
         nodes.advance(milliseconds: 1_100)
@@ -278,8 +276,8 @@ import Topology
         #expect(!exists(queue, nodes))
     }
 
-    @Test(arguments: [FeatureLevel.first, .newest]) func newLeaderExpiresUnusedQueue(level: FeatureLevel) throws {
-        let nodes = makeCluster(knowing: level)
+    @Test func newLeaderExpiresUnusedQueue() throws {
+        let nodes = makeCluster()
         let queue = try #require(nodes.declareQueue(arguments: ["x-expires": .int(1_000)]))
         nodes.advance(milliseconds: 500)
         nodes.cut(NodeID(1))

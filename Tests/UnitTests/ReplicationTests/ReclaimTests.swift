@@ -9,7 +9,6 @@ import Topology
         var configuration = ShardConfiguration()
         configuration.leaderReturnDelay = .milliseconds(100)
         let nodes = ToyNodes(configuration)
-        for node in ToyNodes.nodes { nodes.levels[node] = .newest }
         nodes.found()
         nodes.advance(milliseconds: 300)
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)

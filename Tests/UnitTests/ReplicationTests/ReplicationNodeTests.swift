@@ -8,6 +8,7 @@ import Primitives
 import QueueHost
 import Replication
 import Testing
+import Topology
 
 /// A node with real sockets and a real disk, and a peer that sends arbitrary payloads.
 @Suite(.timeLimit(.minutes(1))) struct ReplicationNodeTests {
@@ -77,6 +78,7 @@ private final class RawPeer: PeerLinksDelegate {
             peers: [PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))],
             secrets: [secret])
         configuration.liveness = ReplicationNodeTests.liveness
+        configuration.features = FeatureLevel.newest.bits
         let logger = Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() })
         let links = PeerLinks(
             configuration: configuration, eventLoop: loop, sources: HeartbeatSources(digest: { _ in 0 }),

@@ -40,7 +40,7 @@ import Topology
         let id = propose("v", at: 3, nodes)
         #expect(nodesWith("v", nodes) == [1, 2, 3])
         for node in ToyNodes.nodes {
-            #expect(nodes.applied[node]?.map(\.request) == [id])
+            #expect(nodes.applied[node]?.map(\.request) == [.none, id])
         }
     }
 
@@ -219,7 +219,7 @@ import Topology
                 let identity = PeerIdentity(
                     node: peer, directoryID: ToyNodes.directoryID(peer), incarnation: Incarnation(1))
                 nodes[node].peerLinkDown(peer, now: nodes.now)
-                nodes[node].peerLinkUp(identity, knowing: .first, now: nodes.now)
+                nodes[node].peerLinkUp(identity, now: nodes.now)
                 nodes[node].nodeUp(peer, Incarnation(1), now: nodes.now)
             }
         }

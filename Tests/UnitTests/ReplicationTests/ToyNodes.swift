@@ -23,7 +23,13 @@ final class ToyNodes {
     var shards: [Shard] = []
     var now = Instant.zero + .seconds(1)
     /// The offset of the nodes' wall clocks, in milliseconds. Changing it makes the clocks jump.
-    var wallClockOffset: UInt64 = 0
+    var wallClockOffset: UInt64 = 0 {
+        didSet {
+            for shard in shards { for peer in shard.peerNodes { reportClock(of: peer, to: shard) } }
+        }
+    }
+    private var wall: WallTime { WallTime(milliseconds: wallClockOffset + now.nanoseconds / 1_000_000) }
+    private var heartbeats: UInt64 = 0
     /// Nodes whose disks accept writes but do not complete them.
     var stalled: Set<NodeID> = []
     /// Nodes that are partitioned from all others.
@@ -37,8 +43,7 @@ final class ToyNodes {
     var bytesReceived: [NodeID: Int] = [:]
     /// Entries that a node's disk cannot read.
     var damaged: [NodeID: (group: GroupID, index: LogIndex)] = [:]
-    /// The feature level that each node announces. The default is the first level, so that the metadata log of most
-    /// tests has no entry that raises the level.
+    /// The feature level that a node announces, if not the newest.
     var levels: [NodeID: FeatureLevel] = [:]
     var events: [NodeID: [ShardEvent]] = [:]
     var applied: [NodeID: [TopologyApplied]] = [:]
@@ -106,11 +111,10 @@ final class ToyNodes {
         )
     }
 
-    /// A cluster whose nodes all know the newest features and are registered.
+    /// A cluster whose nodes are registered.
     static func registered(_ configuration: ShardConfiguration = ShardConfiguration(), zones: [String] = []) -> ToyNodes
     {
         let cluster = ToyNodes(configuration, zones: zones)
-        for node in nodes { cluster.levels[node] = .newest }
         cluster.found()
         cluster.advance(milliseconds: 50)
         cluster.register()
@@ -249,14 +253,14 @@ final class ToyNodes {
 
     private func reportPeerUp(_ shard: Shard, to peer: NodeID) {
         guard let identity = identities[peer] else { return }
-        var level = levels[peer] ?? .first
-        // Histories are exchanged only if both releases know them.
-        if levels[shard.node] ?? .first < ClusterFeature.storeHistories.level {
-            level = min(level, ClusterFeature.deadLettersBeforeDeletion.level)
-        }
-        shard.peerLinkUp(identity, knowing: level, now: now)
+        shard.peerLinkUp(identity, knowing: levels[peer] ?? .newest, now: now)
         shard.nodeUp(peer, identity.incarnation, now: now)
-        shard.clock.receive(nil, sequence: now.nanoseconds, from: peer, now: now)
+        reportClock(of: peer, to: shard)
+    }
+
+    private func reportClock(of peer: NodeID, to shard: Shard) {
+        heartbeats += 1
+        shard.clock.receive(wall, sequence: heartbeats, from: peer, now: now)
     }
 
     /// Partitions a node from all others.
@@ -314,7 +318,6 @@ final class ToyNodes {
         while isBusy {
             isBusy = false
             for shard in shards {
-                let wall = WallTime(milliseconds: wallClockOffset + now.nanoseconds / 1_000_000)
                 let output = shard.flush(now: now, wall: wall)
                 let queueOutput = shard.queues.takeOutput()
                 guard !output.isEmpty || !queueOutput.isEmpty || shard.hasPostponedWork else { continue }

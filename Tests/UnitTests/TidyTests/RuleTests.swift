@@ -96,6 +96,18 @@ import Testing
         #expect(Rules.testHooks(file("Sources/Programs/Simulation/X.swift", text)) == [])
     }
 
+    @Test func reportsOldLevelsOutsideTheRules() {
+        let text = """
+            if topology.featureLevel > .first {}
+            if featureLevel.rawValue >= 12 {}
+            let level = FeatureLevel(known: 13)
+            if machine.version < 7 {}
+            if featureLevel >= .floor, FeatureLevel(known: 15) > level, version >= 9 {}
+            """
+        #expect(Rules.oldRules(file("Sources/Clustering/QueueHost/X.swift", text)).map(\.line) == [1, 2, 3, 4])
+        #expect(Rules.oldRules(file("Sources/Machines/QuorumQueue/QueueBehaviour.swift", text)) == [])
+    }
+
     @Test func reportsLongLines() {
         let text = [119, 120, 121].map { String(repeating: "ü", count: $0) }.joined(separator: "\n")
         #expect(Rules.width(file("Sources/Machines/Raft/X.swift", text)).map(\.line) == [3])

@@ -85,6 +85,22 @@ enum Rules {
         }
     }
 
+    /// Old rules only replay old entries, so only the files of rules may tell levels below the floor, or the machine
+    /// versions of those levels, from each other.
+    static func oldRules(_ file: SourceFile) -> [Finding] {
+        let homes = ["/TopologyRules.swift", "/QueueBehaviour.swift", "/MQTTStoreRules.swift"]
+        guard !homes.contains(where: file.path.hasSuffix) else { return [] }
+        let level = #/FeatureLevel\((known: )?(\d|1[0-3])\)|[lL]evel(\.rawValue)? [<>=!]=? (\.first|\d|1[0-3])\b/#
+        let version = #/[vV]ersion [<>=!]=? [1-7]\b|QueueBehaviour\([1-7]\)|upgrade\([1-7]\)/#
+        let hasVersions = ["QuorumQueue", "QueueClient", "QueueHost", "MQTTStore", "MQTTHost"].contains(file.module)
+        return findings(file) { code in
+            let hasLevel = first(of: ["eatureLevel"], in: code) != nil && !code.contains("static let first =")
+            let hasVersion = hasVersions && first(of: ["ersion ", "QueueBehaviour(", "upgrade("], in: code) != nil
+            guard hasLevel && code.contains(level) || hasVersion && code.contains(version) else { return nil }
+            return "name this rule in TopologyRules, QueueBehaviour or MQTTStoreRules"
+        }
+    }
+
     static func width(_ file: SourceFile) -> [Finding] {
         guard !file.isGenerated else { return [] }
         return file.lines.enumerated().filter { $0.element.count > 120 }.map {

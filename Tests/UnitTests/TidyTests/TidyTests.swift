@@ -23,6 +23,7 @@ import Testing
     @Test func gatewayIsProtocolNeutral() throws { try check(["Sources"], Rules.protocolNeutrality) }
     @Test func sourcesHaveNoForcedTriesOrCasts() throws { try check(["Sources"], Rules.force) }
     @Test func testHooksAreConditional() throws { try check(["Sources"], Rules.testHooks) }
+    @Test func onlyTheRulesKnowOldLevels() throws { try check(["Sources"], Rules.oldRules) }
     @Test func linesFitIn120Columns() throws { try check(["Sources", "Tests"], Rules.width) }
     @Test func filesHaveNoToDoComments() throws { try check(["Sources", "Tests"], Rules.toDoComments) }
 

@@ -10,10 +10,10 @@ import Topology
     }
 
     private func rule(
-        _ arguments: TopologyArguments, _ policies: PolicyRecord..., level: FeatureLevel = .newest
+        _ arguments: TopologyArguments, _ policies: PolicyRecord...
     ) throws -> Deduplication {
         var harness = Harness.bootstrapped()
-        harness.apply(.raiseFeatureLevel(level))
+        harness.apply(.raiseFeatureLevel(.newest))
         harness.apply(.declareQueue(.quorum("q", arguments: arguments)))
         for policy in policies { harness.apply(.putPolicy(policy)) }
         let topology = try harness.restored()
@@ -36,19 +36,11 @@ import Topology
         #expect(try !rule(unique, policy(["message-deduplication": .bool(false)])).isActive)
     }
 
-    @Test func disablingDeduplicationNeedsNoFeatureFlag() {
-        let off: TopologyArguments = ["message-deduplication": .bool(false)]
-        #expect(policy(off).feature == nil)
-        #expect(policy(off.setting("cache-ttl", to: .int(1))).feature == .singleMessages)
-        #expect(policy(unique).feature == .singleMessages)
-    }
-
-    @Test func invalidSettingsOrAnOldFeatureLevelDisableDeduplication() throws {
+    @Test func invalidSettingsDisableDeduplication() throws {
         let inactive = [
             try rule(unique.setting("x-deduplication-action", to: .string("newest"))),
             try rule(unique.setting("x-deduplication-header", to: .int(1))),
             try rule(["x-deduplication-action": .string("replace")]),
-            try rule(unique, level: ClusterFeature.streams.level),
         ]
         for effectiveRule in inactive { #expect(!effectiveRule.isActive && effectiveRule.ignored.count == 1) }
         #expect(try !rule(unique.setting("x-queue-type", to: .string("stream"))).isActive)

@@ -140,7 +140,7 @@ import Topology
 
     @Test func aSnapshotReportsAnMQTTStoreThatListingsHide() throws {
         var harness = Harness.bootstrapped()
-        harness.apply(.raiseFeatureLevel(ClusterFeature.mqtt.level))
+        harness.raise(to: 11)
         let before = harness.topology
         harness.declareQueue(QueueRecord.mqttStoreName)
         let store = try #require(harness.topology.mqttStore(vhost: "/"))

@@ -2,14 +2,10 @@ import Testing
 import Topology
 
 @Suite struct EarlierDefaultsTests {
-    @Test(
-        arguments: [
-            ([], false), ([.messageTracing], true), ([.streams], true), ([.untypedQueueDefaults], false),
-            ([.streams, .untypedQueueDefaults], false),
-        ] as [([ClusterFeature], Bool)])
-    func earlierDefaultsPersistOnlyInClustersThatPredateTheNewOnes(past: [ClusterFeature], keeps: Bool) throws {
+    @Test(arguments: [([], false), ([4], true), ([11], true), ([12], false), ([11, 12], false)] as [([UInt8], Bool)])
+    func earlierDefaultsPersistOnlyInClustersThatPredateTheNewOnes(past: [UInt8], keeps: Bool) throws {
         var harness = Harness.bootstrapped()
-        for feature in past { harness.apply(.raiseFeatureLevel(feature.level)) }
+        for level in past { harness.raise(to: level) }
         harness.apply(.raiseFeatureLevel(.newest))
         #expect(try harness.restored().hasLegacyDefaults == keeps)
     }
@@ -17,7 +13,7 @@ import Topology
     @Test func onlyPreexistingGroupedQueuesKeepNarrowGroupIDs() throws {
         var harness = Harness.bootstrapped()
         let groupingArguments: TopologyArguments = ["x-group-by": .string("routing-key")]
-        harness.apply(.raiseFeatureLevel(ClusterFeature.workQueues.level))
+        harness.raise(to: 12)
         harness.apply(.declareQueue(.quorum("old", arguments: groupingArguments)))
         harness.declareQueue("plain")
         harness.apply(.raiseFeatureLevel(.newest))

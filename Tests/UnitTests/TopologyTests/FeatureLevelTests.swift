@@ -24,13 +24,13 @@ import Topology
             Issue.record("a command that older nodes do not know was applied")
             return
         }
-        #expect(reason.hasPrefix("upgrade all nodes first: 'cluster_membership'"))
+        #expect(reason == "upgrade all nodes first")
         #expect(harness.topology.stateHash() == older.stateHash())
     }
 
     @Test func featureLevelNeverDecreases() throws {
         var harness = Harness.bootstrapped()
-        #expect(!harness.topology.isEnabled(.membership))
+        #expect(!harness.topology.hasReachedFloor)
         #expect(harness.changes(.raiseFeatureLevel(.newest)) == [.featureLevelRaised(.newest)])
         #expect(harness.changes(.raiseFeatureLevel(.first)) == [] && harness.topology.featureLevel == .newest)
         #expect(ClusterFeature.allCases.allSatisfy { harness.topology.isEnabled($0) })
@@ -49,9 +49,9 @@ import Topology
             return writer.take().toArray().first
         }
         #expect(version() == 4)
-        harness.apply(.raiseFeatureLevel(FeatureLevel(bits: 0b111)))
+        harness.raise(to: 4)
         #expect(version() == 6)
-        harness.apply(.raiseFeatureLevel(ClusterFeature.sealedAutoDeletion.level))
+        harness.raise(to: 7)
         #expect(version() == 7)
         harness.apply(.raiseFeatureLevel(.newest))
         #expect(version() == 8)
@@ -64,4 +64,9 @@ import Topology
         // Bits after the first unset bit are ignored.
         #expect(FeatureLevel(bits: 0b101) == levels[1])
     }
+}
+
+extension Harness {
+    /// Raises the feature level as the log of an earlier release does.
+    mutating func raise(to level: UInt8) { apply(.raiseFeatureLevel(FeatureLevel(level) ?? .newest)) }
 }

@@ -62,6 +62,6 @@ import Topology
             Issue.record("declared too early")
             return
         }
-        #expect(reason.hasPrefix("upgrade all nodes first: 'local_random_exchanges' needs every node"))
+        #expect(reason == "upgrade all nodes first")
     }
 }

@@ -72,9 +72,11 @@ import Topology
             PolicyTests.policy(["max-length": .int(5)], name: "e", scope: .classicQueues, priority: 5),
             PolicyTests.policy(["max-length": .int(6), "queue-mode": .string("lazy")], name: "f", priority: 6),
         ]
-        #expect(try PolicyTests.effectiveArguments([:], policies) == ["max-length": .int(2)])
-        #expect(try PolicyTests.effectiveArguments([:], policies, name: "other") == ["max-length": .int(3)])
-        #expect(try PolicyTests.effectiveArguments([:], policies.reversed()) == ["max-length": .int(2)])
+        let quorum: TopologyArguments = ["x-queue-type": .string("quorum")]
+        #expect(try PolicyTests.effectiveArguments(quorum, policies)["max-length"] == .int(2))
+        #expect(try PolicyTests.effectiveArguments(quorum, policies)["expires"] == nil)
+        #expect(try PolicyTests.effectiveArguments(quorum, policies, name: "other")["max-length"] == .int(3))
+        #expect(try PolicyTests.effectiveArguments(quorum, policies.reversed())["max-length"] == .int(2))
         let classic: TopologyArguments = ["x-queue-type": .string("classic")]
         #expect(try PolicyTests.effectiveArguments(classic, policies)["max-length"] == .int(6))
         #expect(try PolicyTests.effectiveArguments(classic, policies.dropLast())["max-length"] == .int(5))

@@ -4,9 +4,9 @@ import Topology
 
 /// Whether a queue follows classic or quorum rules is decided when it is declared.
 @Suite struct QueueTypeTests {
-    private func harness(at feature: ClusterFeature?) -> Harness {
+    private func harness(at level: UInt8) -> Harness {
         var harness = Harness.bootstrapped()
-        if let feature { harness.apply(.raiseFeatureLevel(feature.level)) }
+        harness.raise(to: level)
         return harness
     }
 
@@ -20,10 +20,10 @@ import Topology
     }
 
     @Test func queuesDeclaredByAnOlderReleaseKeepTheirRules() throws {
-        var harness = harness(at: .sealedAutoDeletion)
+        var harness = harness(at: 7)
         for type in ["classic", "quorum"] { declare("old-\(type)", type, in: &harness) }
         declare("old", nil, in: &harness)
-        harness.apply(.raiseFeatureLevel(ClusterFeature.queueTypes.level))
+        harness.raise(to: 9)
         for type in ["classic", "quorum"] { declare("new-\(type)", type, in: &harness) }
         declare("new", nil, in: &harness)
         let expected = [
@@ -38,8 +38,8 @@ import Topology
         #expect(restored.queues == harness.topology.queues && restored.stateHash() == harness.topology.stateHash())
     }
 
-    @Test func classicDefaultsNeedTheirLevelAndEndOnQuorumRedeclaration() throws {
-        var harness = harness(at: nil)
+    @Test func classicDefaultsEndOnQuorumRedeclaration() throws {
+        var harness = harness(at: 1)
         func withClassicDefaults() -> [String] {
             harness.topology.queues.filter { harness.topology.hasClassicDefaults($0) }.map(\.name)
         }
@@ -47,8 +47,7 @@ import Topology
         untypedDeclaration.wantsClassicDefaults = true
         harness.apply(.declareQueue(untypedDeclaration))
         declare("old", nil, in: &harness)
-        #expect(withClassicDefaults().isEmpty)
-        harness.apply(.raiseFeatureLevel(ClusterFeature.untypedQueueDefaults.level))
+        harness.raise(to: 12)
         var redeclaration = QueueDeclaration.quorum("old")
         redeclaration.wantsClassicDefaults = true
         harness.apply(.declareQueue(redeclaration))
@@ -69,7 +68,7 @@ import Topology
     }
 
     @Test func newClusterAppliesClassicRulesToItsEarliestQueues() {
-        var harness = harness(at: nil)
+        var harness = harness(at: 1)
         for type in ["classic", "quorum"] { declare(type, type, in: &harness) }
         #expect(hasClassicRules(harness) == ["classic": false, "quorum": false])
         harness.apply(.raiseFeatureLevel(.newest))

@@ -8,10 +8,10 @@ import Topology
     }
 
     private func effectiveArguments(
-        _ arguments: TopologyArguments, _ policies: PolicyRecord..., level: FeatureLevel = .newest
+        _ arguments: TopologyArguments, _ policies: PolicyRecord...
     ) throws -> TopologyArguments {
         var harness = Harness.bootstrapped()
-        harness.apply(.raiseFeatureLevel(level))
+        harness.apply(.raiseFeatureLevel(.newest))
         harness.apply(.declareQueue(.quorum("q", arguments: arguments)))
         for policy in policies { harness.apply(.putPolicy(policy)) }
         let topology = try harness.restored()
@@ -45,11 +45,10 @@ import Topology
         #expect(try effectiveArguments(groupingArguments, unlimitedPolicy, limitPolicy)["group-concurrency"] == .int(5))
     }
 
-    @Test func settingsAreIgnoredIfInvalidOnStreamsOrBelowTheirLevel() throws {
+    @Test func settingsAreIgnoredIfInvalidOrOnStreams() throws {
         let storedArguments: TopologyArguments = ["x-group-by": .string("tenant"), "x-max-unacknowledged": .int(0)]
         let limit: TopologyArguments = ["max-unacknowledged": .int(3)]
         #expect(try effectiveArguments(storedArguments, policy(limit)) == limit)
-        #expect(try effectiveArguments([:], policy(limit), level: ClusterFeature.streams.level).isEmpty)
         #expect(try effectiveArguments(["x-queue-type": .string("stream")], policy(limit))["max-unacknowledged"] == nil)
     }
 

@@ -7,9 +7,9 @@ import Topology
 
     @Test func zonesAndAnEighthNodeRequireTheirFeatureLevel() {
         var harness = Harness.bootstrapped()
-        harness.apply(.raiseFeatureLevel(ClusterFeature.streams.level))
+        harness.raise(to: 11)
         let refusal = harness.apply(.setZone(NodeID(1), "a"))
-        #expect(refusal == .invalid(ClusterFeature.zones.upgradeAdvice))
+        #expect(refusal == .invalid("upgrade all nodes first"))
         for number in 1...8 { harness.admit(number) }
         #expect(harness.topology.members.count == 7)
         harness.apply(.raiseFeatureLevel(.newest))

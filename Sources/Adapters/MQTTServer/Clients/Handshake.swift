@@ -102,8 +102,8 @@ final class Handshake {
     }
 
     private func open(_ vhost: String) throws(MQTTError) {
-        guard let router = gatewayConnection.gateway.bridge as? MQTTRouter, topology.isEnabled(.mqtt) else {
-            throw MQTTError(.serverUnavailable, "MQTT needs every node, and some have not reported support for it")
+        guard let router = gatewayConnection.gateway.bridge as? MQTTRouter else {
+            throw MQTTError(.serverUnavailable, "this node does not serve MQTT")
         }
         guard router.hasMajority else {
             throw MQTTError(.serverUnavailable, "this node cannot reach a majority of the cluster")

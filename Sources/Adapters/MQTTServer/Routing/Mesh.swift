@@ -180,12 +180,7 @@ final class Mesh {
         let now = gateway.node.instant
         nextRenewal = gateway.now + MeshLease.renewalInterval
         for peer in peers where peer.gatewayID.node != gateway.id.node && isResponsive(peer) {
-            if relay.isEnabled {
-                transmit(.leaseRequest, to: peer, number: now.nanoseconds)
-            } else {
-                // Older releases grant no leases, but rarely skip a gateway that is connected to them.
-                peer.lease.receiveGrant(requestedAt: now)
-            }
+            transmit(.leaseRequest, to: peer, number: now.nanoseconds)
         }
     }
 
@@ -436,7 +431,7 @@ final class Mesh {
             return peer.awaitsResponse && idleTime >= Mesh.probeInterval
         }
         let isLongGone = !peer.isReachable && lastUnreachableAt.map { gateway.now - $0 > Mesh.stallTimeout } == true
-        return relay.isEnabled && processes.mayBeRunning(peer.gatewayID.node)
+        return processes.mayBeRunning(peer.gatewayID.node)
             && idleTime >= (isLongGone ? Mesh.slowProbeInterval : Mesh.probeInterval)
     }
 

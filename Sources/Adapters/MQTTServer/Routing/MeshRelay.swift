@@ -36,15 +36,13 @@ final class MeshRelay {
 
     init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
-    var isEnabled: Bool { gateway.node.topology.isEnabled(.mqttStore2) }
-
     /// - Parameters:
     ///   - payload: begins with its `GatewayPayload`.
     ///   - triesAllRelays: try all other nodes if the receiver is down and no relay is known.
     func send(_ payload: Bytes, to gatewayID: GatewayID, triesAllRelays: Bool) {
         if let relay = relay(to: gatewayID.node) { return send(payload, to: gatewayID, through: relay) }
         gateway.node.sendToGateway(gatewayID, payload)
-        guard triesAllRelays, !gateway.node.isUp(gatewayID.node), isEnabled else { return }
+        guard triesAllRelays, !gateway.node.isUp(gatewayID.node) else { return }
         for node in gateway.node.members where node != gateway.id.node && gateway.node.isUp(node) {
             send(payload, to: gatewayID, through: node)
         }

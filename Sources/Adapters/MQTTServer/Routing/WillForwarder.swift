@@ -25,9 +25,7 @@ final class WillForwarder {
     /// an unavailable queue delays that, the client is accepted anyway, and only its messages wait.
     func admit(_ session: MQTTSession, waited: Interval = .zero, _ accept: @escaping () -> Void) {
         guard !session.connection.isClosed else { return }
-        guard host.gateway.node.topology.isEnabled(.mqttStore2), !host.router.planted(.acceptsBeforeWill) else {
-            return accept()
-        }
+        guard !host.router.planted(.acceptsBeforeWill) else { return accept() }
         session.host.store.ask(.hasPendingWill(clientID: session.clientID)) { [self] answer in
             let isPending = answer == .hasPendingWill(true)
             let wasAccepted = session.awaitsEarlierWill
@@ -103,7 +101,6 @@ final class WillForwarder {
     /// Tells all gateways that the will was forwarded, so that they drop a late copy from an earlier leader.
     private func announce(_ origin: MessageOrigin, _ confirmation: Confirmation) {
         _ = host.router.forwarded.admit(origin)
-        guard host.gateway.node.topology.isEnabled(.mqttStore2) else { return }
         let mesh = host.router.mesh
         for peer in mesh.peers { mesh.send(.forwarded(origin), to: peer, isReliable: false) }
         confirmation.expect()

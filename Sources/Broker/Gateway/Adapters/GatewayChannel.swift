@@ -6,7 +6,7 @@ import Topology
 package enum Settlement: Sendable {
     case settle
     case requeue(ReturnReason)
-    /// Requeues the message, which is ready again at the given time. It needs the feature `amqp_1_0`.
+    /// Requeues the message, which is ready again at the given time.
     case postpone(ReturnReason, until: WallTime)
     /// Requeues the message. The queue's `x-nack-mode` decides whether that counts as a failed delivery.
     case nack

@@ -8,7 +8,7 @@ import Topology
 /// to pause the consumer's deliveries, and its prefetch is lowered so that new messages go to other consumers. If the
 /// pause lasts and other consumers are idle, the messages that were never sent go back to the queue.
 ///
-/// While the cluster has nodes that cannot pause, the deliveries that still arrive are requeued instead.
+/// If the node has no room for them, the deliveries that still arrive are requeued instead.
 struct Throttle {
     enum Flow {
         /// As many messages as the prefetch allows.
@@ -49,7 +49,7 @@ extension Subscription {
     /// Pauses this consumer after a delivery to a backed-up connection. If the backlog has reached twice its limit,
     /// pauses all consumers of the connection, because each could otherwise add one large message.
     func pauseAfterDelivery() {
-        guard !throttle.isPaused, session?.canPause == true else { return }
+        guard !throttle.isPaused, session != nil else { return }
         guard output.waitingBytes >= 2 * channel.gateway.configuration.backlogLimit else { return pause() }
         for channel in channel.connection.channelsInOrder {
             for subscription in channel.subscriptions.consumers { subscription.pause() }
@@ -58,8 +58,7 @@ extension Subscription {
 
     /// Pauses the deliveries of a consumer whose connection is backed up.
     func pause() {
-        guard !throttle.isPaused, throttle.flow == .full, state == .active || state == .attaching, let session,
-            session.canPause
+        guard !throttle.isPaused, throttle.flow == .full, state == .active || state == .attaching, let session
         else { return }
         throttle.isPaused = true
         throttle.pauseCount &+= 1
@@ -103,13 +102,13 @@ extension Subscription {
         throttle.isPaused && throttle.pauseCount == pause && state == .active && session != nil
     }
 
-    /// Requeues a delivery to a backed-up connection if the cluster cannot pause deliveries, or if the node has no room
-    /// for those that arrive until a pause takes effect.
+    /// Requeues a delivery to a backed-up connection if the node has no room for those that arrive until a pause takes
+    /// effect.
     ///
     /// - Returns: whether it did.
     func requeuesExcess(_ number: UInt64) -> Bool {
-        if throttle.flow == .full, !throttle.isPaused, let session, outstandingLimit != 1,
-            !session.canPause || channel.gateway.clientBudget.isExhausted, mayRequeue
+        if throttle.flow == .full, !throttle.isPaused, session != nil, outstandingLimit != 1,
+            channel.gateway.clientBudget.isExhausted, mayRequeue
         {
             reduceFlow()
         }

@@ -45,7 +45,7 @@ extension SubscriptionTable {
     }
 
     /// Requeues the unsettled deliveries of a channel that ends. Each message of a get counts as a failed delivery. For
-    /// a consumer, the queue chooses the message that counts as failed; while older nodes remain, it is the oldest.
+    /// a consumer, the queue chooses the message that counts as failed.
     ///
     /// A consumer's messages are requeued by one command. One command for each run would fill several log entries, and
     /// the queue would deliver the first messages to this channel again.
@@ -74,13 +74,7 @@ extension SubscriptionTable {
             if subscription.state == .getting {
                 subscription.apply(.requeue(isExempt(subscription) ? .unused : .failed), to: run.numbers)
             } else if requeuedSlots.insert(run.slot).inserted {
-                let oldest = run.numbers.lowerBound
-                if topology.isEnabled(.orderedRetries) || channel.gateway.planted(.ignoresFeatureLevel) {
-                    subscription.requeue(oldest...CommandLimits.number, .lost)
-                } else {
-                    subscription.requeue(oldest...oldest, .failed)
-                    subscription.requeue(oldest + 1...CommandLimits.number, .unused)
-                }
+                subscription.requeue(run.numbers.lowerBound...CommandLimits.number, .lost)
             }
         }
     }
@@ -88,7 +82,6 @@ extension SubscriptionTable {
     /// Like `requeueAll`, but ends the subscriptions, and keeps the deliveries that a commit is about to settle.
     func requeueAllButHeld(isOrderly: Bool) {
         for subscription in consumers { stop(subscription) }
-        let lossReason: ReturnReason = topology.isEnabled(.orderedRetries) ? .lost : .failed
         // The queue counts one failed delivery per range, so adjacent runs are joined.
         var joinedRuns: [AcknowledgedRun] = []
         for run in takeAll().sorted(by: { ($0.slot, $0.numbers.lowerBound) < ($1.slot, $1.numbers.lowerBound) }) {
@@ -102,7 +95,7 @@ extension SubscriptionTable {
         for run in joinedRuns {
             guard let subscription = self[slot: run.slot] else { continue }
             let isExempt = isOrderly && hasOnlyDefaultLimit(subscription.queueRecord)
-            apply(.requeue(isExempt ? .unused : subscription.state == .getting ? .failed : lossReason), to: run)
+            apply(.requeue(isExempt ? .unused : subscription.state == .getting ? .failed : .lost), to: run)
         }
     }
 

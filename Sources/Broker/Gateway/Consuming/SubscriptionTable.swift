@@ -61,7 +61,7 @@ package final class SubscriptionTable {
         var consumer = ConsumerOptions(
             prefetch: subscription.outstandingLimit, autoAck: subscription.isAutoAck, exclusive: options.isExclusive,
             priority: priority, tag: options.tag)
-        if topology.isEnabled(.links) { consumer.link = options.link }
+        consumer.link = options.link
         consumer.usesCredit = options.usesCredit
         let session = channel.session(for: queue.group)
         subscription.session = session
@@ -207,7 +207,7 @@ package final class SubscriptionTable {
     ///
     /// - Parameters:
     ///   - subscription: limits the settlement to its deliveries.
-    ///   - annotations: are added to the messages first. They need the feature `amqp_1_0`.
+    ///   - annotations: are added to the messages first.
     package func settle(
         tags: ClosedRange<UInt64>, of subscription: Subscription? = nil, _ settlement: Settlement,
         annotations: [Annotation] = []

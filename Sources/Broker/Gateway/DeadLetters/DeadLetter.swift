@@ -22,13 +22,10 @@ struct DeadLetter {
     /// The number of leading entries of `deaths` that the broker wrote itself.
     private(set) var ownDeaths: Int
 
-    /// - Parameters:
-    ///   - deliveryRecord: nil to set no delivery count headers.
-    ///   - isMarked: whether stored messages record how many `x-death` entries the broker wrote.
+    /// - Parameter deliveryRecord: nil to set no delivery count headers.
     /// - Throws: if the stored properties are malformed.
     init(
-        _ envelope: MessageView, queue: String, reason: DeathReason, deliveryRecord: DeliveryRecord?, time: UInt64,
-        isMarked: Bool
+        _ envelope: MessageView, queue: String, reason: DeathReason, deliveryRecord: DeliveryRecord?, time: UInt64
     ) throws(Refusal) {
         self.queue = queue
         self.reason = reason
@@ -42,7 +39,7 @@ struct DeadLetter {
         deaths = []
         ownDeaths = 0
         if case .array(let existing)? = properties.headers?["x-death"] { deaths = existing }
-        ownDeaths = isMarked ? min(envelope.deaths, deaths.count) : deaths.count
+        ownDeaths = min(envelope.deaths, deaths.count)
         record(exchange: String(decoding: envelope.exchange, as: UTF8.self))
         guard let deliveryRecord else { return }
         // The delivery counts do not include the delivery that was rejected.

@@ -122,7 +122,7 @@ final class DeadLetterOutbox {
             return
         }
         var options = PublishOptions(priority: routed.priority, expiration: routed.expiration)
-        options.isDeadLetter = gateway.node.topology.isEnabled(.queueBacklogBytes)
+        options.isDeadLetter = true
         var floor: DeadLetterFloor?
         if let id = routed.publishingID {
             // With `isDeadLetter`, the target would trim its deduplication state for this publisher.

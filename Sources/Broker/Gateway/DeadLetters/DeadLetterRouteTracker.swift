@@ -9,11 +9,8 @@ struct DeadLetterRouteTracker {
         var arguments: [TopologyValue?] = []
         /// The exchanges that a dead letter can reach, each with its alternate exchanges.
         var exchanges: [Bytes: [String]] = [:]
-        /// When this changes, a scan drops the bodies of blocked dead letters from memory.
-        let canReread: Bool
 
         init(of group: GroupID, in topology: Topology) {
-            canReread = topology.isEnabled(.orderedRetries)
             guard let queue = topology.queue(group: group) else { return }
             vhost = queue.vhost
             let queueArguments = topology.effectiveArguments(of: queue)
@@ -43,7 +40,7 @@ struct DeadLetterRouteTracker {
 
     /// Tells the backlog's scan which queues may have gained a route.
     mutating func note(_ changes: [TopologyChange], in topology: Topology, backlog: inout DeadLetterBacklog) {
-        var mayChangeInputs = inputs.arguments.isEmpty || !inputs.canReread && topology.isEnabled(.orderedRetries)
+        var mayChangeInputs = inputs.arguments.isEmpty
         var mayLoseRoute = false
         var gains: [BacklogScan.RouteGain] = []
         for change in changes {

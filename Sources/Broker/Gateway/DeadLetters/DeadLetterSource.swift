@@ -118,7 +118,7 @@ final class DeadLetterSource {
     func updatePause(isNodeFull: Bool) {
         let limit = isPaused ? DeadLetterSource.pauseBytes / 2 : DeadLetterSource.pauseBytes
         let isFull = bytes >= limit || isNodeFull && bytes > 0
-        guard isFull != isPaused, handle.gateway.node.topology.isEnabled(.pausedDeliveries) else { return }
+        guard isFull != isPaused else { return }
         isPaused = isFull
         handle.client.setPaused(session, consumer: DeadLetterSource.consumer, isFull)
         handle.markDirty()
@@ -159,15 +159,11 @@ final class DeadLetterSource {
 
     // MARK: Blocked letters
 
-    /// Whether all nodes can resend a dead letter. If not, blocked ones stay in memory and count against the prefetch.
-    private var canReread: Bool { handle.gateway.node.topology.isEnabled(.orderedRetries) }
-
     /// Adds a dead letter to the backlog, and drops it from memory unless it is being routed or sent.
     func block(_ number: UInt64) {
         guard let deadLetter = deadLetters[number] else { return }
         backlog.insert(number, deadLetter)
         publisher.fetcher.add(self)
-        guard canReread else { return }
         releaseWindow(of: number)
         if deadLetter.open == 0 {
             idle.insert(number, waitingFor: deadLetter.hasUnknownRoute ? nil : backlog.targets(of: number))
@@ -178,7 +174,7 @@ final class DeadLetterSource {
 
     /// Reports a changed backlog to the queue, so that blocked dead letters do not use up the prefetch.
     func reportBacklog() {
-        guard backlog.count + reportedBacklog.count > 0, canReread else { return }
+        guard backlog.count + reportedBacklog.count > 0 else { return }
         let topology = handle.gateway.node.topology
         var report = BlockedDeadLetters(
             count: backlog.count, bytes: backlog.bodyBytes,

@@ -33,7 +33,6 @@ package struct DelayedRoute {
         _ routing: Routing, id: PublishingID?, on gateway: GatewayLoop, route: (String, [RouteDecision]) -> Routing?
     ) {
         let topology = gateway.node.topology
-        guard topology.isEnabled(.delayedRoutes) else { return nil }
         exchanges = routing.delayedExchanges
         publishingID = id
         let queues = routing.queues.compactMap { topology.queue(group: $0) }
@@ -41,13 +40,12 @@ package struct DelayedRoute {
             let downstream = Set(exchanges.flatMap { route($0, routing.decisions)?.queues ?? [] })
             streams = queues.filter { $0.type == .stream && downstream.contains($0.group) }.map(\.group)
         }
-        // An older node that takes a backup converts only the marks of temporary queues.
-        let hashesAllByIdentity = topology.isEnabled(.routeMarksByIdentity) && !gateway.planted(.marksQueuesByName)
         for queue in queues where !streams.contains(queue.group) {
             let isTemporary =
                 queue.isTransient || queue.autoDelete
                 || topology.maySet("x-expires", of: queue) && gateway.effectiveArguments(of: queue)["expires"] != nil
-            receivers.insert(DelayedRoute.queueHash(of: queue, byIdentity: isTemporary || hashesAllByIdentity))
+            receivers.insert(
+                DelayedRoute.queueHash(of: queue, byIdentity: isTemporary || !gateway.planted(.marksQueuesByName)))
             if isTemporary { temporaryQueueIDs.insert(queue.id) }
         }
         if routing.bridgeSubscribers == .present { receivers.insert(DelayedRoute.bridge) }

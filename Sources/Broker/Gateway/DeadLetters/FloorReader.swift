@@ -34,7 +34,7 @@ struct FloorReader {
 
     mutating func readIfDue(from handle: QueueHandle, in session: SessionID) {
         guard settledBeforeRead == nil, settledCount >= FloorReader.settledPerRead,
-            handle.gateway.node.topology.isEnabled(.deadLetterFloors), !handle.gateway.planted(.sendsNoFloor)
+            !handle.gateway.planted(.sendsNoFloor)
         else { return }
         (settledBeforeRead, settledCount) = (settled, 0)
         handle.client.readFloor(session)

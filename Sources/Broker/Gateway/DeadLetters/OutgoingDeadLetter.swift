@@ -53,12 +53,11 @@ struct OutgoingDeadLetter {
         let arguments = gateway.effectiveArguments(of: queue)
         guard case .string(let exchange)? = arguments["dead-letter-exchange"] else { throw .noExchange }
         let override = arguments["dead-letter-routing-key"]?.key
-        let isMarked = topology.isEnabled(.deathCounts)
         guard let reason = deliveryRecord.death,
             let deadLetter = try? DeadLetter(
                 envelope, queue: queue.name, reason: reason,
                 deliveryRecord: queue.hasClassicRules ? nil : deliveryRecord,
-                time: gateway.node.wallTime.milliseconds / 1_000, isMarked: isMarked)
+                time: gateway.node.wallTime.milliseconds / 1_000)
         else { throw .unreadable }
         let keys = deadLetter.routingKeys(override: override)
         guard exchange.utf8.count <= 255, keys[0].count <= 255 else { throw .nameTooLong }
@@ -66,13 +65,12 @@ struct OutgoingDeadLetter {
         {
             deadLetter.routingProperties(of: envelope)
         }
-        let extraRoutingKeys =
-            topology.isEnabled(.deadLettersBeforeDeletion) ? deadLetter.extraKeys(override: override) : nil
+        let extraRoutingKeys = deadLetter.extraKeys(override: override)
         var head = EnvelopeHead()
         Bytes(exchange).withUnsafeBytes { exchange in
             keys[0].withUnsafeBytes { key in
                 head.begin(
-                    exchange: exchange, routingKey: key, deaths: isMarked ? deadLetter.ownDeaths : 0,
+                    exchange: exchange, routingKey: key, deaths: deadLetter.ownDeaths,
                     extraRoutingKeys: extraRoutingKeys, format: envelope.format)
             }
         }

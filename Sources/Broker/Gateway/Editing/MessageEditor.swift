@@ -3,7 +3,7 @@ import QueueClient
 package import QuorumQueue
 import Topology
 
-/// Changes single messages of a queue. The caller checks the user's permission and the feature `single_messages`.
+/// Changes single messages of a queue. The caller checks the user's permission.
 package struct MessageEditor {
     package static let batchLimit = 16 * MessageEdit.idLimit
 
@@ -27,7 +27,6 @@ package struct MessageEditor {
     ) {
         precondition(ids.count <= MessageEditor.batchLimit)
         let ids = ids.sorted()
-        let mustFit = mustFit && gateway.node.topology.isEnabled(.fittingInsertions)
         let edits = stride(from: 0, to: ids.count, by: MessageEdit.idLimit).map { start in
             MessageEdit(action, in: status, ids: Array(ids[start...].prefix(MessageEdit.idLimit)), mustFit: mustFit)
         }

@@ -21,7 +21,7 @@ package struct MoveOutcome: Sendable {
 }
 
 /// Moves one batch of messages to another queue exactly once, however many nodes try it at the same time.
-/// The caller checks the user's permissions and the feature `single_messages`. See <doc:MovingMessages>.
+/// The caller checks the user's permissions. See <doc:MovingMessages>.
 package struct MessageMover {
     private let gateway: GatewayLoop
     private let source: MessageEditor
@@ -29,8 +29,6 @@ package struct MessageMover {
     private let order: MoveOrder
     /// The publisher ID under which the destination deduplicates moves from this source.
     private let publisherID: UInt64
-    /// Whether the source numbers each move. False while some nodes support only `MoveReceipt`.
-    package var asksForNumbers: Bool
 
     package init(_ gateway: GatewayLoop, from source: QueueRecord, in status: MessageStatus, _ order: MoveOrder) {
         self.gateway = gateway
@@ -40,13 +38,12 @@ package struct MessageMover {
         publisherID = Bytes("moves from \(source.id) \(source.createdAt.milliseconds)").withUnsafeBytes {
             JobKey(hashing: $0, seed: 0).low
         }
-        asksForNumbers = gateway.node.topology.isEnabled(.numberedMoves)
     }
 
     private var destination: QueueRecord? { gateway.node.topology.queue(group: GroupID(order.destination)) }
 
     /// - Parameters:
-    ///   - messages: with their receipts, and at most `MessageEditor.batchLimit`.
+    ///   - messages: at most `MessageEditor.batchLimit`.
     ///   - isAwaited: once it returns false, nothing more is reserved and `answer` may never be called. Messages that
     ///     have been published are still removed from the source.
     package func move(
@@ -59,11 +56,8 @@ package struct MessageMover {
             if let alarm = gateway.queueAlarms.reason(for: destination.group) {
                 return answer(MoveOutcome(obstacle: .alarm(alarm)))
             }
-            let action: MessageEdit.Action =
-                asksForNumbers ? .beginMove(order) : .reserve(destination: order.destination)
-            let edits = messages.map { MessageEdit(action, in: status, ids: [$0.id]) }
-            let readsFloor = asksForNumbers && gateway.node.topology.isEnabled(.deadLetterFloors)
-            source.send(edits, readsFloor: readsFloor, while: isAwaited) { outcomes in
+            let edits = messages.map { MessageEdit(.beginMove(order), in: status, ids: [$0.id]) }
+            source.send(edits, readsFloor: true, while: isAwaited) { outcomes in
                 guard let outcomes else { return answer(MoveOutcome(obstacle: .inDoubt)) }
                 var reserved: [MovingMessage] = []
                 var gone: Set<MessageID> = []
@@ -86,6 +80,16 @@ package struct MessageMover {
     /// Publishes reserved messages, and tells the source how the destination has answered.
     func forward(_ messages: [MovingMessage], floor: DeadLetterFloor?, _ answer: @escaping (MoveOutcome) -> Void) {
         guard !messages.isEmpty else { return answer(MoveOutcome()) }
+        // A reservation that release 0.3.0 made has no number. Publishing with 0 would make the destination drop later
+        // messages as duplicates, and asking again would only renew the reservation.
+        let unnumbered = messages.filter { $0.number == 0 }.map { (id: $0.id, number: $0.number) }
+        guard unnumbered.isEmpty else {
+            return end(unnumbered, areStored: unnumbered.map { _ in false }, nil) { _ in
+                forward(messages.filter { $0.number != 0 }, floor: floor) {
+                    answer(MoveOutcome(moved: $0.moved, obstacle: $0.obstacle ?? .inDoubt))
+                }
+            }
+        }
         // Keep only the IDs, so that the bodies are freed before the source answers.
         let moveIDs = messages.map { (id: $0.id, number: $0.number) }
         guard let destination, let handle = gateway.queues.existing(destination.group) else {
@@ -110,24 +114,17 @@ package struct MessageMover {
     ) -> UInt64 {
         var options = message.content.options
         options.isKept = true
-        options.mustFit =
-            order.mustFit && !isStream && options.delay == nil && gateway.node.topology.isEnabled(.fittingInsertions)
+        options.mustFit = order.mustFit && !isStream && options.delay == nil
         // After refusing one dead letter, a queue refuses the following ones. This keeps the moves in order.
         options.isDeadLetter = true
+        options.publishingID = PublishingID(publisher: publisherID, number: message.number)
+        let rule = message.isDeadLetter || status == .parked ? nil : handle.workQueue?.jobRule
         return message.content.message.withUnsafeBytes { bytes in
-            func send(_ job: JobHeader, floor: DeadLetterFloor?) -> UInt64 {
-                options.group = handle.messageGroup(of: bytes)
-                return handle.client.publish(session, options, job: job, floor: floor, length: bytes.count) {
-                    $0.copyMemory(from: bytes)
-                }
+            options.group = handle.messageGroup(of: bytes)
+            let job = rule?.header(copying: bytes, .move) ?? JobHeader(key: .absent, action: .move)
+            return handle.client.publish(session, options, job: job, floor: floor, length: bytes.count) {
+                $0.copyMemory(from: bytes)
             }
-            if message.number == 0, let receipt = message.receipt {
-                if isStream { options.publishingID = receipt.publishingID }
-                return send(JobHeader(key: receipt.key, action: .receipt), floor: nil)
-            }
-            options.publishingID = PublishingID(publisher: publisherID, number: message.number)
-            let rule = message.isDeadLetter || status == .parked ? nil : handle.workQueue?.jobRule
-            return send(rule?.header(copying: bytes, .move) ?? JobHeader(key: .absent, action: .move), floor: floor)
         }
     }
 
@@ -137,8 +134,9 @@ package struct MessageMover {
         _ answer: @escaping (MoveOutcome) -> Void
     ) {
         let edits = zip(messages, areStored).map { message, isStored in
-            let unnumberedAction: MessageEdit.Action = isStored ? .finishMove : .release(destination: order.destination)
-            let action = message.number == 0 ? unnumberedAction : .endMove(number: message.number, isStored: isStored)
+            let action: MessageEdit.Action =
+                message.number == 0
+                ? .release(destination: order.destination) : .endMove(number: message.number, isStored: isStored)
             return MessageEdit(action, in: status, ids: [message.id])
         }
         let moved = zip(messages, areStored).filter(\.1).map(\.0.id)

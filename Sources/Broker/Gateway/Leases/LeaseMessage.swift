@@ -4,7 +4,7 @@ package import Primitives
 /// A message of the ``MetadataLease`` protocol.
 ///
 /// The payload is the byte `GatewayPayload.lease`, a kind byte, and the fields in little-endian order. Further bytes
-/// are ignored, so that a later release can add fields. Release 0.3.0 sends neither `duration` nor `skipped`.
+/// are ignored, so that a later release can add fields.
 package enum LeaseMessage: Equatable, Sendable {
     /// Identifies a request by the requester's process and monotonic clock. A lease runs from this time.
     package struct RequestID: Equatable, Sendable {
@@ -59,12 +59,9 @@ package enum LeaseMessage: Equatable, Sendable {
             case 1:
                 let cleared = LogIndex(try reader.read())
                 let suspectsReceiver = try reader.read(UInt8.self) != 0
-                if !reader.isAtEnd {
-                    requestID.duration = min(requestID.duration, Interval(nanoseconds: try reader.read()))
-                }
+                requestID.duration = min(requestID.duration, Interval(nanoseconds: try reader.read()))
                 return .request(requestID, applied: index, cleared: cleared, suspectsReceiver: suspectsReceiver)
             case 2:
-                guard !reader.isAtEnd else { return .grant(requestID, barrier: index, skipped: index) }
                 requestID.duration = min(requestID.duration, Interval(nanoseconds: try reader.read()))
                 return .grant(requestID, barrier: index, skipped: LogIndex(try reader.read()))
             default: throw .invalid("lease message kind")

@@ -207,7 +207,7 @@ package struct MetadataLease {
         // On a slow or congested peer link, a lease of `baseDuration` would expire before the next grant arrives.
         let age = now - max(reachedByMajority(localValue: now, \.answeredRequest) ?? now, first)
         let duration = isReleased ? .zero : min(max(baseDuration, age * 2), MetadataLease.longestDuration)
-        // A released node reports the maximum index, so no barrier waits for it. Release 0.3.0 understands this too.
+        // A released node reports the maximum index, so no barrier waits for it.
         return .request(
             LeaseMessage.RequestID(incarnation: incarnation, time: now, duration: duration),
             applied: isReleased ? LogIndex(.max) : appliedByAllLoops, cleared: cleared,

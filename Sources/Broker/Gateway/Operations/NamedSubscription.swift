@@ -30,7 +30,7 @@ package struct NamedSubscription {
             }
             try access.check(.read, key: requested.key, of: exchange)
             let request = request(for: requested)
-            try QueueArguments(request, vhost: vhost, defaultType: nil).checkSupport(in: operations.topology)
+            _ = try QueueArguments(request, vhost: vhost, defaultType: nil)
             let create = { operations.declare(request) { answer($0.map { _ in }) } }
             guard let record = operations.topology.queue(queue, vhost: vhost) else { return create() }
             let existing = try definition(of: record)

@@ -74,7 +74,6 @@ extension Operations {
                 generatedName = request.name
             }
             try access.check(.configure, queue: request.name)
-            if gateway.needsTextCheck { try TextCheck.check(request.arguments) }
             let impliedType = gateway.declarer.type(impliedBy: request.arguments, in: vhost)
             var checkedArguments = try QueueArguments(
                 request, vhost: vhost, defaultType: isServerNamed && impliedType == .stream ? nil : impliedType)
@@ -84,8 +83,6 @@ extension Operations {
             if arguments.isStream && isServerNamed {
                 throw .invalid("a stream cannot have a name that the server generates")
             }
-            if arguments.missingFeature(in: topology) != nil { try requireCurrentMetadata() }
-            try arguments.checkSupport(in: topology)
             if let exchange = arguments.deadLetterExchange {
                 do throws(Refusal) {
                     try access.check(.read, queue: request.name)
@@ -147,9 +144,7 @@ extension Operations {
             // A new queue is empty, so answer before it has a leader. Later operations wait for the election.
             case .success(.queue(let record, created: true)): reply(record, .empty, isNew: true, answer)
             case .success(.queue(let record, created: false)):
-                if topology.isEnabled(.workQueues),
-                    let difference = record.workQueueDifference(from: arguments.arguments)
-                {
+                if let difference = record.workQueueDifference(from: arguments.arguments) {
                     return refuse(.conflict(difference.description), request, arguments, answer)
                 }
                 guard record.group == unresponsiveQueue else {
@@ -217,7 +212,7 @@ extension Operations {
             from: QueueDeclaration(
                 vhost: vhost, name: record.name, durable: request.durable, autoDelete: request.autoDelete,
                 arguments: arguments, placement: record.placement, user: access.user))
-            ?? (topology.isEnabled(.workQueues) ? record.workQueueDifference(from: arguments) : nil)
+            ?? record.workQueueDifference(from: arguments)
     }
 
     /// - Parameter ifGone: called if the queue is deleted meanwhile, for example by auto-delete.

@@ -10,7 +10,6 @@ extension Operations {
     /// - Parameter until: `QueueMachine.indefinitely` for a pause without an end, and zero to resume.
     package func pause(queue name: String, until: WallTime, _ answer: @escaping Answer<Void>) {
         withQueue(name, .configure, answer) { record, ifGone throws(Refusal) in
-            if !topology.isEnabled(.workQueues) { try requireCurrentMetadata() }
             try QueuePauser(gateway).pause(record, until: until, user: access.user, while: isAwaited) { exists in
                 if exists { answer(.success(())) } else { ifGone() }
             }
@@ -31,9 +30,6 @@ package struct QueuePauser {
         _ done: @escaping (Bool) -> Void
     ) throws(Refusal) {
         try Operations.checkNotStream(record, for: "pausing")
-        guard gateway.node.topology.isEnabled(.workQueues) else {
-            throw .invalid("upgrade all nodes first: pausing needs the feature '\(ClusterFeature.workQueues.rawValue)'")
-        }
         sendPause(to: record, until: until, while: isAwaited) { exists in
             guard exists else { return done(false) }
             var metadata: Logger.Metadata = ["queue": "\(record.name)", "vhost": "\(record.vhost)", "user": "\(user)"]

@@ -36,11 +36,10 @@ extension Operations {
             updateRecentDeclarations { $0.forget(.queue(name)) }
             if record.type == .stream {
                 try deleteStream(record, conditions, answer)
-            } else if !conditions.isEmpty, topology.isEnabled(.orderedQueueCommands), !gateway.planted(.deletesUnsealed)
-            {
+            } else if !conditions.isEmpty, !gateway.planted(.deletesUnsealed) {
                 sealAndDelete(record, conditions, answer)
-            } else if isCounted || !conditions.isEmpty {
-                countAndDelete(record, conditions, answer)
+            } else if isCounted {
+                countAndDelete(record, answer)
             } else {
                 gateway.deleter.afterDeadLetters(record) { delete(record, ready: 0, answer) }
             }
@@ -77,7 +76,7 @@ extension Operations {
     {
         var conditions = conditions
         // RabbitMQ's if-empty counts only ready messages for a classic queue, and clients rely on that.
-        if conditions.contains(.ifEmpty), record.declaredType != .quorum, topology.isEnabled(.queueBacklogBytes) {
+        if conditions.contains(.ifEmpty), record.declaredType != .quorum {
             conditions.insert(.ignoringHeld)
         }
         gateway.deleter.seal(record, conditions, while: isAwaited) { outcome in
@@ -92,22 +91,11 @@ extension Operations {
         }
     }
 
-    /// Counts, then deletes. This is not atomic, so it handles conditions only until all nodes support sealing.
-    private func countAndDelete(
-        _ record: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>
-    ) {
+    private func countAndDelete(_ record: QueueRecord, _ answer: @escaping Answer<UInt64?>) {
         gateway.queues.counts(of: record) { countsAnswer in
             guard isAwaited() else { return }
-            guard let counts = countsAnswer.counts ?? (conditions.isEmpty ? .empty : nil) else {
-                return answer(
-                    .failure(.unavailable("\(TopologyResource.queue(record.name, vhost: vhost)) did not respond")))
-            }
-            let consumers = conditions.contains(.ifUnused) ? counts.consumers : 0
-            let ready = conditions.contains(.ifEmpty) ? counts.ready : 0
-            guard consumers + ready == 0 else {
-                return answer(.failure(conditionFailure(record, ready: ready, consumers: consumers)))
-            }
-            gateway.deleter.afterDeadLetters(record) { delete(record, ready: counts.ready, answer) }
+            let ready = (countsAnswer.counts ?? .empty).ready
+            gateway.deleter.afterDeadLetters(record) { delete(record, ready: ready, answer) }
         }
     }
 

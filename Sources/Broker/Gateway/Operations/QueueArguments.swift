@@ -11,7 +11,6 @@ struct QueueArguments {
     let isStream: Bool
     /// The queue is durable, neither exclusive nor auto-delete, and nothing names or implies a type.
     let wantsClassicDefaults: Bool
-    private var needsWorkQueues = false
 
     /// Checks a declaration.
     ///
@@ -74,7 +73,6 @@ struct QueueArguments {
             if let problem = isStream ? "streams do not support it" : key.problem(field.value) {
                 throw .invalid("invalid arg '\(field.name)' for \(resource): \(problem)")
             }
-            needsWorkQueues = true
         }
     }
 
@@ -88,22 +86,6 @@ struct QueueArguments {
                 throw .invalid("invalid arg '\(field.name)' for \(resource): \(problem)")
             }
         }
-    }
-
-    /// The cluster feature that these arguments need and that is not enabled yet. Without it, some node would create an
-    /// ordinary queue, or would ignore the queue's selector.
-    func missingFeature(in topology: Topology) -> ClusterFeature? {
-        if isStream && !topology.isEnabled(.streams) { return .streams }
-        if needsWorkQueues && !topology.isEnabled(.workQueues) { return .workQueues }
-        let hasFilter = [TopicSubscription.selectorArgument, TopicSubscription.noLocalArgument].contains {
-            arguments[$0] != nil
-        }
-        return hasFilter && !topology.isEnabled(.topicSelectors) ? .topicSelectors : nil
-    }
-
-    func checkSupport(in topology: Topology) throws(Refusal) {
-        guard let feature = missingFeature(in: topology) else { return }
-        throw .invalid(feature.upgradeAdvice)
     }
 
     private static func refusedProperty(_ request: QueueRequest) -> String? {

@@ -121,7 +121,7 @@ package final class PooledPublisher {
         var options = PublishOptions(
             expiration: properties.expiration.flatMap { UInt64($0) },
             delay: properties.headers?["x-opt-delivery-time"]?.delay(from: gateway.node.clusterTime), publishingID: id)
-        if !isAnswered { options.exemptDelayedFromLimit(in: gateway.node.topology) }
+        if !isAnswered { options.exemptDelayedFromLimit() }
         if options.delay == nil, let headers = properties.headers,
             headers["x-opt-delivery-time"]?.isMalformedDeliveryTime == true || headers["x-delay"]?.milliseconds ?? 0 > 0
         {

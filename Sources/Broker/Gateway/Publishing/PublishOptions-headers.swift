@@ -62,7 +62,7 @@ extension PublishOptions {
 
     /// Makes a full queue accept a delayed message whose publisher would not learn of a refusal. The queue may have
     /// room when the message is due. Queues skip the length check for a delayed message with `isKept`.
-    mutating func exemptDelayedFromLimit(in topology: Topology) {
-        if delay != nil && topology.isEnabled(.deadLettersBeforeDeletion) { isKept = true }
+    mutating func exemptDelayedFromLimit() {
+        if delay != nil { isKept = true }
     }
 }

@@ -7,20 +7,16 @@ import Topology
 extension Publisher {
     /// Begins a `LinkRound`. Each target queue is told of it with the round's first message for that queue.
     package func begin(_ round: LinkRound) throws(Refusal) {
-        guard mode == .confirming, gateway.node.topology.isEnabled(.links) else {
-            throw .invalid("a link needs confirm mode, and a cluster whose nodes all support links")
-        }
+        guard mode == .confirming else { throw .invalid("a link needs confirm mode") }
+        // Different messages can have equal contents, and the queue would drop one of them.
+        guard !round.matchesContent else { throw .invalid("upgrade the broker that runs this link to 0.5.0 or later") }
         linkRound = round
     }
 
     /// Marks the message that was just passed to `describe` as part of the current round.
     package func mark(fingerprint: UInt64, mayRepeat: Bool) throws(Refusal) {
         guard let linkRound else { throw .invalid("a link must begin a round before it publishes") }
-        // A link of release 0.2.0 may send content hashes, which can be equal for different messages. Fingerprint 0
-        // disables the queue's duplicate check.
-        let isIdentified = !linkRound.matchesContent
-        publish.options.setLink(
-            linkRound.link, fingerprint: isIdentified ? fingerprint : 0, mayRepeat: mayRepeat && isIdentified)
+        publish.options.setLink(linkRound.link, fingerprint: fingerprint, mayRepeat: mayRepeat)
     }
 
     /// Stores the link's next message as if it had been published with this exchange and routing key.

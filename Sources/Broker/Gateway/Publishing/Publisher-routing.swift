@@ -75,7 +75,7 @@ extension Publisher {
         // A message that will be routed again keeps its `BCC` header.
         let isRouted = !queues.isEmpty || routing.bridgeSubscribers == .present || isLast
         if isRouted, let bccHeader = headers?["BCC"] {
-            let bccKeys = topology.isEnabled(.deadLettersBeforeDeletion) ? bccHeader.keys : []
+            let bccKeys = bccHeader.keys
             head.removeHeader("BCC", keeping: bccKeys.isEmpty ? nil : ExtraRoutingKeys(hidden: bccKeys))
         }
         if isRouted { for group in routing.historyQueues { gateway.internalPublisher.store(head, body, in: group) } }

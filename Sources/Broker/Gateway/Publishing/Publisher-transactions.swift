@@ -72,7 +72,7 @@ extension Publisher {
             if gateway.node.topology.isEnabled(.stagedTransactions), !gateway.planted(.stagesNoTransactions) {
                 held.stageLargeParts(withSettlements: isSingleEntry)
             }
-            if !(isSingleEntry && !settlements.isEmpty) && gateway.node.topology.isEnabled(.wholeTransactions) {
+            if !isSingleEntry || settlements.isEmpty {
                 held.announceParts { mayRefuse($0) || gateway.node.topology.replacesJobs(in: $0) }
             }
             flowControl.distribution = Distribution(held, settle: isSingleEntry && !parts.isEmpty ? settle : nil)
@@ -82,8 +82,6 @@ extension Publisher {
             return commit(isSingleEntry: gateway.planted(.settlesBeforeStored))
         }
         guard !held.messages.isEmpty, !settlements.isEmpty else { return commit(isSingleEntry: true) }
-        // Older nodes cannot force a queue to accept the messages that share an entry with the acknowledgements.
-        guard gateway.node.topology.isEnabled(.orderedRetries) else { return commit(isSingleEntry: false) }
         // Settlements must also wait if the queue may reject messages, which stale metadata might not show.
         gateway.confirmMetadata { [self, channel] isCurrent in
             guard !channel.hasEnded else { return }

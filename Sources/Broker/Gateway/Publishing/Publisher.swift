@@ -137,7 +137,6 @@ package final class Publisher {
         invariant(flowControl.continuation == nil, "no message begins while the channel waits in whenReady")
         invariant(exchange.count <= 255 && routingKey.count <= 255, "the adapter has checked the names' lengths")
         lastStep = .begin
-        if gateway.needsTextCheck { try TextCheck.check(routingKey: routingKey) }
         publish.mandatory = mandatory
         publish.wait = nil
         // The test saves every other message a call to release.
@@ -162,7 +161,6 @@ package final class Publisher {
     ) throws(Refusal) {
         invariant(lastStep == .begin, "describe follows begin")
         lastStep = .describe
-        if gateway.needsTextCheck { try TextCheck.check(properties: properties) }
         publish.bodySize = bodySize
         gateway.statistics.messageSizes[connection.clientProtocol].note(UInt64(bodySize))
         publish.options = PublishOptions()
@@ -191,7 +189,7 @@ package final class Publisher {
         var brokerHeaders: [(name: StaticString, value: Int64)] = []
         // As in RabbitMQ's plugin, the delay is negated, so republishing with these headers does not delay again.
         if let delay = publish.options.delay { brokerHeaders.append(("x-delay", -Int64(clamping: delay))) }
-        if !isAnswered { publish.options.exemptDelayedFromLimit(in: gateway.node.topology) }
+        if !isAnswered { publish.options.exemptDelayedFromLimit() }
         // The ID is negated too, so a republished message is not dropped as a duplicate.
         if let id = publish.options.publishingID {
             brokerHeaders.append(("x-publishing-id", id.number == 0 ? .min : -Int64(clamping: id.number)))

@@ -17,8 +17,7 @@ struct JobRule {
         self.settings = settings
         self.source = source
         seed = queue.id
-        cancelAction =
-            settings.replaces ? .cancel : topology.isEnabled(.keylessDuplicateChecks) ? .dropWithoutTaking : .drop
+        cancelAction = settings.replaces ? .cancel : .dropWithoutTaking
     }
 
     /// The header for a client's message; nil if it has no key.

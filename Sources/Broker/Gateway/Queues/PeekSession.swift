@@ -91,8 +91,7 @@ extension GatewayLoop {
 
     /// Whether the queue has a single active consumer, so that no other client may take its messages.
     package func hasSingleActiveConsumer(_ record: QueueRecord) -> Bool {
-        !record.isTransient && node.topology.isEnabled(.orderedQueueCommands)
-            && node.topology.maySet("x-single-active-consumer", of: record)
+        !record.isTransient && node.topology.maySet("x-single-active-consumer", of: record)
             && node.topology.effectiveArguments(of: record)["single-active-consumer"] == .bool(true)
     }
 }

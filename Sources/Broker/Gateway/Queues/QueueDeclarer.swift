@@ -52,7 +52,6 @@ package final class QueueDeclarer {
         let impliedType =
             isNew && !hasClassicDefaults ? type ?? self.type(impliedBy: request.arguments, in: vhost) : nil
         let arguments = try QueueArguments(request, vhost: vhost, defaultType: impliedType)
-        try arguments.checkSupport(in: node.topology)
         return declaration(
             request, arguments, vhost: vhost, user: user, connection: nil, ignoresLocalNode: ignoresLocalNode)
     }
@@ -84,10 +83,7 @@ package final class QueueDeclarer {
         var declaration = QueueDeclaration(
             vhost: vhost, name: request.name, durable: request.durable, autoDelete: request.autoDelete,
             arguments: arguments.arguments, placement: placement, user: user)
-        // Older nodes would not give an imported queue these defaults. A cluster at the first feature level is new.
-        declaration.wantsClassicDefaults =
-            arguments.wantsClassicDefaults
-            && (node.topology.isEnabled(.untypedQueueDefaults) || node.topology.featureLevel == .first)
+        declaration.wantsClassicDefaults = arguments.wantsClassicDefaults
         guard arguments.isStream else { return declaration }
         // Policies also decide where a stream is placed.
         let settings = node.topology.effectiveArguments(ofNew: declaration)
@@ -103,8 +99,7 @@ package final class QueueDeclarer {
     /// node does not affect the others' clients.
     private func isNodeLocal(_ request: QueueRequest) -> Bool {
         guard request.autoDelete, !request.exclusive else { return request.exclusive }
-        // A cluster at the first feature level is new, and its nodes have not all connected yet.
-        let mayReplicate = node.topology.isEnabled(.replicatedAutoDelete) || node.topology.featureLevel == .first
+        let mayReplicate = node.topology.isEnabled(.replicatedAutoDelete)
         return !request.durable || !mayReplicate || gateway.planted(.keepsAutoDeleteLocal)
     }
 

@@ -21,8 +21,7 @@ package struct QueueDeleter {
     private var node: any BrokerNode { gateway.node }
 
     private func mayHaveDeadLetters(_ record: QueueRecord) -> Bool {
-        node.topology.isEnabled(.deadLettersBeforeDeletion)
-            && node.topology.effectiveArguments(of: record)["dead-letter-exchange"] != nil
+        node.topology.effectiveArguments(of: record)["dead-letter-exchange"] != nil
     }
 
     /// Seals a queue, so that it refuses new messages, if the conditions hold. Gives up when `isAwaited` returns false.

@@ -18,7 +18,7 @@ final class WorkQueueTraits {
         var source: GroupKeySource?
         if case .string(let text)? = arguments[WorkQueueKey.groupBy.rawValue] { source = GroupKeySource(text) }
         keySource = source
-        hasWideGroups = topology.isEnabled(.wideGroups) && !queue.hasNarrowGroups
+        hasWideGroups = !queue.hasNarrowGroups
         mayBlockConsumers = source != nil || arguments[WorkQueueKey.maxUnacknowledged.rawValue] != nil
         jobRule = JobRule(of: queue, in: topology)
         if !mayBlockConsumers, jobRule == nil { return nil }

@@ -55,7 +55,7 @@ package final class QueueHandles {
     /// Asks a queue's leader for its numbers of messages and consumers.
     ///
     /// - Parameter asDemand: counts only the consumers of priority 0 or more that can take a message. Such a request
-    ///   writes nothing to the log and does not keep the queue from expiring. It requires the feature `links`.
+    ///   writes nothing to the log and does not keep the queue from expiring.
     package func counts(of record: QueueRecord, asDemand: Bool = false, _ answer: @escaping (CountsAnswer) -> Void) {
         guard let handle = existing(record.group) else { return answer(.queueGone) }
         handle.requestCounts(deadline: gateway.now + BrokerConfiguration.countsTimeout, isDemand: asDemand, answer)

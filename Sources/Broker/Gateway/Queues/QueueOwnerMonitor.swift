@@ -54,7 +54,7 @@ final class QueueOwnerMonitor {
     /// Whether spooling is unsafe: the queue could refuse the messages, let them replace newer ones, or end sessions.
     private var isSpoolingUnsafe: Bool {
         let topology = gateway.node.topology
-        guard topology.isEnabled(.spools), let record = topology.queue(group: handle.group) else { return true }
+        guard let record = topology.queue(group: handle.group) else { return true }
         return gateway.refusesWhenFull(record) || topology.deduplication(of: record).replaces
             || topology.effectiveArguments(of: record)["consumer-disconnected-timeout"] != nil
     }

@@ -196,8 +196,7 @@ final class QueueSession: QueueSessionDelegate {
     /// Cancels a consumer. Deliveries may arrive until the queue applies the command. A second call does nothing.
     func detach(_ consumer: UInt32, _ done: @escaping () -> Void) {
         invariant(consumer > 0 && consumer < nextConsumer, "only a consumer that was attached is detached")
-        let deliversPublishesFirst = channel.access.topology.isEnabled(.orderedQueueCommands)
-        let sequence = handle.client.detach(id, consumer: consumer, deliversPublishesFirst: deliversPublishesFirst)
+        let sequence = handle.client.detach(id, consumer: consumer, deliversPublishesFirst: true)
         guard sequence != 0 else { return }
         wait(for: sequence) { [self] _ in
             consumers[consumer] = nil
@@ -212,11 +211,7 @@ final class QueueSession: QueueSessionDelegate {
 
     func name(of consumer: UInt32) -> ConsumerID { ConsumerID(session: id, number: consumer) }
 
-    /// Whether every node supports `setPaused`.
-    var canPause: Bool { channel.access.topology.isEnabled(.pausedDeliveries) }
-
     func setPaused(_ consumer: UInt32, _ isPaused: Bool) {
-        precondition(canPause || !isPaused, "a node of the previous release would reset the link")
         handle.client.setPaused(id, consumer: consumer, isPaused)
         handle.markDirty()
     }
@@ -247,9 +242,7 @@ final class QueueSession: QueueSessionDelegate {
     /// Calls `done` when all of the session's commands so far are committed, or the queue is deleted. If the session is
     /// lost instead, its channel is closed and `done` is not called.
     func whenCommitted(_ done: @escaping () -> Void) {
-        if !handle.isTransient && channel.access.topology.isEnabled(.orderedQueueCommands) {
-            handle.client.expedite(id)
-        }
+        if !handle.isTransient { handle.client.expedite(id) }
         guard let sequence = handle.client.lastUnanswered(id) else { return done() }
         wait(for: sequence, isForCommit: true) { _ in done() }
         if let watch = handle.ownerMonitor, watch.isOwnerUnreachable, watch.hasRoom { ownerBecameUnreachable() }
@@ -267,8 +260,7 @@ final class QueueSession: QueueSessionDelegate {
     func get(autoAck: Bool, _ answer: @escaping (GetResult) -> Void) {
         hasIssuedGet = true
         // Pauses, delivery limits and the per-group limits of message groups do not apply to an operator.
-        let isExempt =
-            !autoAck && channel.connection.isManagementRequest && channel.access.topology.isEnabled(.workQueues)
+        let isExempt = !autoAck && channel.connection.isManagementRequest
         let sequence = isExempt ? handle.client.takeMessage(id) : handle.client.get(id, autoAck: autoAck)
         wait(for: sequence) { [self] result in
             invariant(pendingGet == nil, "a session has one get at a time")

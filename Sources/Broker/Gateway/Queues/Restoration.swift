@@ -3,14 +3,11 @@ import Messages
 package import Primitives
 import QueueClient
 package import QuorumQueue
-package import Topology
 
 /// A message from a backup. It is restored with its original exchange and routing key.
 package struct RestoredMessage: Sendable {
-    fileprivate(set) var message: Bytes
+    let message: Bytes
     var options: PublishOptions
-    /// The format number, if this release cannot read the format.
-    fileprivate var unknownFormat: UInt8?
 
     var bodyLength: Int { message.count - Int(options.headLength) }
     /// The size that counts towards a queue's length limits: the body's length, or nil if the message is delayed.
@@ -37,48 +34,16 @@ package struct RestoredMessage: Sendable {
                     expiration: try scan.expirationMilliseconds(in: envelope.properties), delay: delay,
                     headLength: UInt32(clamping: buffer.count - envelope.body.count), publishingID: id)
             }
-        } catch UnreadableMessage.unknownFormat(let format) {
+        } catch UnreadableMessage.unknownFormat {
             options = PublishOptions(delay: delay, publishingID: id)
-            unknownFormat = format
         }
-    }
-}
-
-extension RestoredMessage {
-    /// Returns the message without its additional routing keys, which nodes of older releases cannot read.
-    ///
-    /// - Parameter supportsDeathCounts: whether those nodes can read the origin of a dead letter.
-    fileprivate func downgraded(supportsDeathCounts: Bool) -> RestoredMessage {
-        message.withUnsafeBytes { buffer in
-            guard let view = try? MessageView(buffer), view.deaths > 0 || view.extraRoutingKeys != nil else {
-                return self
-            }
-            var head = EnvelopeHead()
-            head.begin(
-                exchange: view.exchange, routingKey: view.routingKey, deaths: supportsDeathCounts ? view.deaths : 0)
-            head.finish(properties: view.properties)
-            var legacyMessage = self
-            legacyMessage.message = head.message(body: view.body)
-            legacyMessage.options.headLength = UInt32(clamping: head.count)
-            return legacyMessage
-        }
-    }
-
-    fileprivate var isAMQP10: Bool { message.withUnsafeBytes { (try? MessageView($0))?.format == .amqp10 } }
-
-    /// The message with `isKept` set, so that a full queue that refuses it does not dead-letter it.
-    fileprivate var asKept: RestoredMessage {
-        var copy = self
-        copy.options.isKept = true
-        return copy
     }
 }
 
 extension [RestoredMessage] {
     /// Marks a backup's messages so that no length limit refuses them. Limits count only ready messages, so the backup
     /// of a full queue or message group exceeds them by its unacknowledged and parked messages.
-    package func admitted(in topology: Topology) -> [RestoredMessage] {
-        guard topology.isEnabled(.orderedRetries) else { return self }
+    package func admitted() -> [RestoredMessage] {
         var messages = self
         for index in indices { messages[index].options.admit() }
         return messages
@@ -94,8 +59,6 @@ package enum RestorationOutcome: Hashable, Sendable {
     case alarm(String)
     /// Nothing was sent: a body exceeds the maximum message size.
     case tooLarge(limit: Int)
-    /// Nothing was sent: a message has this format, which nodes of an older release might discard.
-    case unknownFormat(UInt8)
 }
 
 extension GatewayLoop {
@@ -109,27 +72,17 @@ extension GatewayLoop {
         _ answer: @escaping (RestorationOutcome) -> Void
     ) {
         if let alarm = queueAlarms.reason(for: group) { return answer(.alarm(alarm)) }
-        let supportsDeathCounts = node.topology.isEnabled(.deathCounts)
-        let supportsFurtherKeys = node.topology.isEnabled(.deadLettersBeforeDeletion)
-        if !supportsFurtherKeys, let format = messages.compactMap(\.unknownFormat).first {
-            return answer(.unknownFormat(format))
-        }
-        guard node.topology.isEnabled(.amqp10) || !messages.contains(where: \.isAMQP10) else {
-            return answer(.unknownFormat(MessageFormat.amqp10.rawValue))
-        }
-        let messages = messages.map {
-            supportsFurtherKeys ? $0.asKept : $0.downgraded(supportsDeathCounts: supportsDeathCounts)
-        }
         let limit = configuration.maxMessageSize
         guard messages.allSatisfy({ $0.bodyLength <= limit }) else { return answer(.tooLarge(limit: limit)) }
         guard let handle = queues.existing(group) else { return answer(.unknown) }
         guard !messages.isEmpty else { return answer(.stored(refused: 0)) }
-        let mustFit = mustFit && node.topology.isEnabled(.fittingInsertions)
         BatchSession.run(at: handle, until: .allApplied) { session in
             let jobRule = adoptsKeys ? handle.workQueue?.jobRule : nil
             return messages.map { message in
                 message.message.withUnsafeBytes { bytes in
                     var options = message.options
+                    // A full queue that refuses the message must not dead-letter it.
+                    options.isKept = true
                     options.group = handle.messageGroup(of: bytes)
                     options.mustFit = mustFit && options.delay == nil
                     guard let job = jobRule?.header(copying: bytes, .adopt) else {

@@ -14,7 +14,6 @@ final class SpoolRounds {
         var chunkTable: [Bytes] = []
 
         var writers: [SpoolWriter] { handles.compactMap { $0.ownerMonitor?.spool } }
-        var isShared: Bool { gateway.node.topology.isEnabled(.sharedSpools) && !gateway.planted(.spoolsEachCopy) }
     }
 
     private var dueHandles: [QueueHandle] = []
@@ -41,10 +40,9 @@ final class SpoolRounds {
         dueHandles = []
         for handle in handles {
             guard let writer = handle.ownerMonitor?.spool, let (chunks, offset) = writer.beginRound() else { continue }
-            let isShared = round.isShared
-            let newChunkSizes =
-                isShared ? Set(chunks.filter { chunkIndices[$0] == nil }).map(\.count) : chunks.map(\.count)
-            let neededBytes = newChunkSizes.reduce(0, +) + (isShared ? newChunkSizes.count * Spools.chunkOverhead : 0)
+            let newChunks =
+                gateway.planted(.spoolsEachCopy) ? Set(chunks) : Set(chunks.filter { chunkIndices[$0] == nil })
+            let neededBytes = newChunks.reduce(0) { $0 + $1.count + Spools.chunkOverhead }
             guard gateway.node.topology.spools.hasRoom(for: size + neededBytes) else {
                 writer.endRound()
                 continue
@@ -69,24 +67,15 @@ final class SpoolRounds {
         remainingRound.backlogs.removeAll { spools.length(of: $0.spool) != $0.offset }
         let append = SpoolAppend(taking: &remainingRound.backlogs, of: round.chunkTable)
         guard !append.isEmpty else { return end(round) }
-        propose(round.isShared ? [.appendToSpools(append)] : append.unshared, of: remainingRound)
+        propose(append, of: remainingRound)
     }
 
-    private func propose(_ commands: [TopologyCommand], of round: Round) {
-        let answers = Countdown()
-        var hasTimedOut = false
-        for command in commands {
-            answers.beginStep()
-            round.gateway.node.propose(command) { result in
-                if case .failure = result { hasTimedOut = true }
-                answers.endStep()
-            }
-        }
-        answers.whenDone { [self] in
-            guard hasTimedOut else { return writeNext(of: round) }
+    private func propose(_ append: SpoolAppend, of round: Round) {
+        round.gateway.node.propose(.appendToSpools(append)) { [self] result in
+            guard case .failure = result else { return writeNext(of: round) }
             for writer in round.writers { writer.noteTimeout() }
             guard !round.writers.allSatisfy(\.isAnswered) else { return end(round) }
-            round.gateway.node.schedule(after: .milliseconds(100)) { [self] in propose(commands, of: round) }
+            round.gateway.node.schedule(after: .milliseconds(100)) { [self] in propose(append, of: round) }
         }
     }
 

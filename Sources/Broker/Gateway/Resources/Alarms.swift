@@ -109,9 +109,7 @@ package final class Alarms {
         var alarmsByNode = peerResources.mapValues(\.alarms)
         alarmsByNode[node.nodeID] = monitor.state.alarms
         node.setAlarmedNodes(alarmedNodes)
-        // An older node sends no key ceiling, so this node's ceiling is applied for that node's alarm too.
-        let alarms = node.topology.isEnabled(.keyCeilings) ? [monitor.state.alarms] : Array(alarmsByNode.values)
-        if alarms.contains(where: { $0.contains(.memory) }) { DeduplicationKeyLimiter.run(on: gateway) }
+        if monitor.state.alarms.contains(.memory) { DeduplicationKeyLimiter.run(on: gateway) }
         setActive(ClusterAlarms(alarmsByNode, on: node.nodeID, clusterSize: node.topology.nodes.count))
     }
 

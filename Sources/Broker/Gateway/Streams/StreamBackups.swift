@@ -13,8 +13,6 @@ package enum StreamBackupFailure: Error, Sendable {
     /// Publishers are blocked for this reason.
     case alarm(String)
     case tooLarge(limit: Int)
-    /// The cluster lacks the feature `streamCopies`.
-    case needsUpgrade
 }
 
 /// Backs up, restores and copies streams and queue histories on one event loop.
@@ -28,8 +26,6 @@ package struct StreamBackups {
     private let gateway: GatewayLoop
 
     package init(_ gateway: GatewayLoop) { self.gateway = gateway }
-
-    private var supportsStreamCopies: Bool { gateway.node.topology.isEnabled(.streamCopies) }
 
     @discardableResult
     private func query<Value>(
@@ -49,7 +45,6 @@ package struct StreamBackups {
 
     /// Reads the state of a stream at one moment.
     package func checkpoint(of group: GroupID, withNames: Bool, _ answer: @escaping Answer<StreamCheckpoint>) {
-        guard supportsStreamCopies else { return answer(.failure(.needsUpgrade)) }
         query(.checkpoint(withNames: withNames), of: group, answer) { reply in
             if case .checkpoint(let state) = reply { answer(.success(state)) } else { answer(.failure(.unavailable)) }
         }
@@ -58,24 +53,13 @@ package struct StreamBackups {
     /// Reads the last part of a backup. It lies at the stream's end, and holds the stored offsets and the publisher
     /// sequences instead of chunks.
     package func backUpEnd(of group: GroupID, _ answer: @escaping Answer<StreamBackupPart>) {
-        func part(at end: UInt64, _ offsets: [NamedNumber], _ sequences: [NamedNumber]) -> StreamBackupPart {
-            var part = StreamBackupPart([], orAt: end)
-            part.storedOffsets = offsets
-            part.sequences = sequences
-            return part
-        }
-        guard !supportsStreamCopies else {
-            return checkpoint(of: group, withNames: true) { result in
-                answer(result.map { part(at: $0.offsets.upperBound, $0.storedOffsets, $0.sequences) })
-            }
-        }
-        // An older leader needs two requests. In this order, the sequences never cover a message that the backup lacks.
-        query(.tracking, of: group, answer) { tracking in
-            query(.resolve(.next), of: group, answer) { reply in
-                guard case .tracking(let offsets, let sequences) = tracking, case .position(let end, _) = reply
-                else { return answer(.failure(.unavailable)) }
-                answer(.success(part(at: end, offsets, sequences)))
-            }
+        checkpoint(of: group, withNames: true) { result in
+            answer(
+                result.map { checkpoint in
+                    var part = StreamBackupPart([], orAt: checkpoint.offsets.upperBound)
+                    (part.storedOffsets, part.sequences) = (checkpoint.storedOffsets, checkpoint.sequences)
+                    return part
+                })
         }
     }
 
@@ -121,7 +105,6 @@ package struct StreamBackups {
 
     /// Stores a part of a backup in a stream that is empty or holds the preceding parts. It can be repeated.
     package func restore(_ part: StreamBackupPart, into group: GroupID, _ answer: @escaping Answer<Void>) {
-        guard supportsStreamCopies || !part.hasGaps else { return answer(.failure(.needsUpgrade)) }
         let trackingCommands: [StreamCommand] =
             part.storedOffsets.map { .storeOffset(name: $0.name, offset: $0.value) }
             + part.sequences.map { .restoreSequence(reference: $0.name, id: $0.value) }
@@ -140,7 +123,6 @@ package struct StreamBackups {
         _ part: StreamBackupPart, into queue: QueueRecord, isOpen: Bool, takesSequences: Bool,
         _ answer: @escaping Answer<Void>
     ) {
-        guard supportsStreamCopies else { return answer(.failure(.needsUpgrade)) }
         // The leader of a new queue may not have started its history yet.
         var first: [StreamCommand] = queue.type == .stream ? [] : [.keepHistory(true)]
         first += [.copy(.begin(isOpen: isOpen))] + (takesSequences ? [] : [.copy(.freezeSequences)])

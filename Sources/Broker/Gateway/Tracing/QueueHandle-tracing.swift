@@ -13,7 +13,7 @@ struct PendingTrace {
 extension QueueHandle {
     /// Marks the most recently published message as traced.
     func trackTrace(_ trace: String) {
-        guard !client.isGone, gateway.node.topology.isEnabled(.messageTracing) else { return }
+        guard !client.isGone else { return }
         pendingTraces.append(PendingTrace(trace: trace, batch: client.openBatch))
     }
 

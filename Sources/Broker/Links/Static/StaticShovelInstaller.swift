@@ -14,7 +14,6 @@ package final class StaticShovelInstaller {
     private unowned let gateway: GatewayLoop
     /// The shovels that already match this node's configuration. Another node may change them again.
     private var reconciledNames: Set<String> = []
-    private var hasReportedWait = false
 
     @discardableResult package init(
         _ configuredShovels: [String: TopologyValue?], keepsRemoved: Bool, on gateway: GatewayLoop
@@ -32,13 +31,7 @@ package final class StaticShovelInstaller {
     }
 
     private func start() {
-        node.confirmMetadata { [self] isCurrent in
-            guard isCurrent else { return retry() }
-            guard !node.topology.isEnabled(.staticShovels) else { return runNextStep() }
-            if !hasReportedWait { gateway.logger.info("static shovels start when all nodes support them") }
-            hasReportedWait = true
-            retry()
-        }
+        node.confirmMetadata { [self] isCurrent in if isCurrent { runNextStep() } else { retry() } }
     }
 
     private func retry() { node.schedule(after: .milliseconds(500)) { [self] in start() } }

@@ -25,7 +25,6 @@ package struct LinkPlan: Hashable, Sendable {
 
     /// All links of the cluster, in a fixed order.
     package static func all(in topology: Topology) -> [LinkPlan] {
-        guard topology.isEnabled(.links) else { return [] }
         let parameters = topology.linkParameters
         let shovels = parameters.filter { $0.component == .shovel }.compactMap { parameter -> LinkPlan? in
             guard let definition = ShovelDefinition(stored: parameter.value, vhost: parameter.vhost) else { return nil }

@@ -47,8 +47,6 @@ package struct LinkStatus: Hashable, Sendable, Codable {
     /// The link's delivery guarantee, which depends on the brokers at its ends.
     package enum Guarantee: String, Hashable, Sendable, Codable {
         case exactlyOnce = "exactly-once"
-        /// Only a node of version 0.2.0 reports this, for a link from another broker.
-        case deduplicated
         case atLeastOnce = "at-least-once"
     }
 

@@ -17,7 +17,7 @@ package final class LinkSupervisor {
         var link: Link?
         var refusal: String?
         var cleanUp: SourceVisit?
-        /// Keeps the queue of a paused shovel from expiring.
+        /// Keeps the queue of a paused or refused shovel from expiring.
         var renewal: SourceVisit?
         var nextRenewal = Instant.zero
         /// The entry is removed once its link has stopped. Until then, no successor starts.
@@ -88,6 +88,7 @@ package final class LinkSupervisor {
     package func restart(_ id: LinkID) -> Bool {
         guard let entry = entries[id] else { return false }
         if !entry.plan.isPaused && !entry.isLeaving { stopAndRemove(entry, cleanUp: nil) }
+        needsReconciling = true
         return true
     }
 
@@ -162,7 +163,7 @@ package final class LinkSupervisor {
             entry.link?.tick(topologyChanged: topologyChanged)
             entry.cleanUp?.tick()
             entry.renewal?.tick()
-            if entry.plan.isPaused && !entry.isLeaving && !isStopped { renewBuffer(of: entry) }
+            if entry.link == nil && !entry.isLeaving && !isStopped { renewBuffer(of: entry) }
             if entry.isFinished && !entry.isDeleting { deleteDefinition(of: entry) }
         }
         if !hasTopologyChanged { context.bindingChanges = BindingChanges() }

@@ -101,7 +101,7 @@ package struct FrameDecoder: ~Copyable {
             switch try LinkFrame(payload: payload) {
             case .mark(let identity, _): message.identity = identity
             case .start(let start): return .start(start)
-            case .round, .origin, .forget, .forgotten: throw .commandInvalid("unexpected method of a link")
+            case .round, .origin: throw .commandInvalid("unexpected method of a link")
             }
         default: return .method(try Method(payload: payload), channel: LinkConnection.dataChannel)
         }

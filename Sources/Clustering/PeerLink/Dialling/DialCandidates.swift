@@ -90,8 +90,8 @@ package struct DialCandidates: Sendable {
     // MARK: - Learning addresses
 
     /// Records an authenticated connection with the peer, which advertises the address `listen`.
-    package mutating func opened(_ kind: PeerConnectionKind, _ opening: Opening, listen: PeerAddress?) {
-        advertisedAddress = listen ?? advertisedAddress
+    package mutating func opened(_ kind: PeerConnectionKind, _ opening: Opening, listen: PeerAddress) {
+        advertisedAddress = listen
         switch opening {
         case .dialled:
             let candidate = searches[kind]?.dialled

@@ -6,8 +6,6 @@ package struct PeerRoute: Hashable, Sendable {
     package let attempt: UInt64
     /// The address that was dialled for the main connection; nil on the accepting node.
     package let address: PeerAddress?
-    /// Whether the workers tell each other when they need their connection. Otherwise both open it at once.
-    package var opensOnUse = false
 
     package init(peer: PeerIdentity, attempt: UInt64, address: PeerAddress? = nil) {
         self.peer = peer

@@ -43,9 +43,8 @@ package struct PeerBacklog {
     }
 
     /// Removes and returns the payload of the next frame: a whole message, or a chunk of a large one.
-    ///
-    /// - Parameter announcesMessageLength: Whether a message's first chunk carries the length of the whole message.
-    package mutating func next(announcesMessageLength: Bool) -> Chunk? {
+    /// A message's first chunk carries the length of the whole message.
+    package mutating func next() -> Chunk? {
         invariant(!messages.isEmpty || byteCount == 0, "the byte count covers exactly the queued messages")
         guard var message = messages.popFirst() else { return nil }
         if message.count <= PeerFrame.unchunkedMessageLimit {
@@ -53,7 +52,7 @@ package struct PeerBacklog {
             return Chunk(parts: message.parts, count: message.count, isContinued: false, total: nil)
         }
         let count = min(PeerFrame.chunkSize, message.count - message.sent)
-        let total = announcesMessageLength && message.sent == 0 ? message.count : nil
+        let total = message.sent == 0 ? message.count : nil
         let parts = message.take(count)
         byteCount -= count
         precondition(byteCount >= message.count - message.sent, "backlog bytes miscounted")

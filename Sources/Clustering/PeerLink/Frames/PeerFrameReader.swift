@@ -94,12 +94,12 @@ package struct PeerFrameReader: ~Copyable, Sendable {
 
 /// Reassembles a message from its chunks.
 ///
-/// If a message's length is announced, its buffer is allocated at once, and the kernel commits the pages as chunks
+/// The first chunk announces the length. The buffer is allocated at once, and the kernel commits the pages as chunks
 /// arrive. Nothing is allocated for a length beyond the limit.
 package struct PeerMessageAssembler: ~Copyable, Sendable {
     package let limit: Int
     private var parts = ByteWriter()
-    /// The message length that the first chunk announced; nil between messages and in protocol version 1.
+    /// The message length that the first chunk announced; nil between messages.
     private var total: Int?
 
     package init(limit: Int) { self.limit = limit }
@@ -107,16 +107,16 @@ package struct PeerMessageAssembler: ~Copyable, Sendable {
     /// Adds a frame and returns the completed message, or nil if more chunks follow.
     package mutating func add(_ frame: consuming PeerFrame) throws(PeerFrameFailure) -> Bytes? {
         if frame.hasMessageLength { frame.payload = try begin(frame) }
-        if let total {
-            guard frame.payload.count <= total - parts.count else { throw .chunks }
-        } else {
-            guard frame.payload.count <= limit - parts.count else { throw .messageTooLong(limit: limit) }
-            if parts.isEmpty && !frame.isContinued { return frame.payload }
+        guard let total else {
+            guard !frame.isContinued else { throw .chunks }
+            guard frame.payload.count <= limit else { throw .messageTooLong(limit: limit) }
+            return frame.payload
         }
+        guard frame.payload.count <= total - parts.count else { throw .chunks }
         parts.write(frame.payload)
         if frame.isContinued { return nil }
-        guard total ?? parts.count == parts.count else { throw .chunks }
-        total = nil
+        guard total == parts.count else { throw .chunks }
+        self.total = nil
         return parts.take()
     }
 

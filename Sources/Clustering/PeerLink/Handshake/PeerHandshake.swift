@@ -13,9 +13,9 @@ package struct AuthenticatedPeer: Hashable, Sendable {
     package var attempt: UInt64
     /// The peer's worker thread layout or, on a worker's connection, the worker's number; see `PeerHello.workerCode`.
     package var workerCode: UInt16
-    /// The listening address that the peer advertises; nil if it runs an older release.
-    package var listen: PeerAddress?
-    /// How far the peer's data directory had advanced at startup; nil if it runs an older release.
+    /// The listening address that the peer advertises.
+    package var listen: PeerAddress
+    /// How far the peer's data directory had advanced at startup; nil during a forced recovery.
     package var positionAtStartup: StartupLogPosition?
 }
 
@@ -28,7 +28,7 @@ package struct AuthenticatedPeer: Hashable, Sendable {
         ) {
             self.init(
                 identity: identity, cluster: cluster, version: 0, features: features, attempt: 0, workerCode: 0,
-                positionAtStartup: positionAtStartup)
+                listen: PeerAddress(host: "", port: 0), positionAtStartup: positionAtStartup)
         }
     }
 #endif
@@ -65,16 +65,14 @@ package struct HandshakeStep: Sendable {
 /// A proof covers both nonces, both identities and the role, so it can be neither replayed nor reflected. The dialler
 /// sends its proof first, so an acceptor reveals nothing derived from the secret to an unauthenticated node.
 ///
-/// From protocol 3 on, a proof also covers the TLS certificates of the connection, and each side signs the handshake
-/// frames that follow its proof (``FrameAuthenticator``). A heartbeat connection signs all later frames as well. The
-/// later frames of a data connection have only a checksum, and need TLS against an attacker on the path.
+/// A proof also covers the TLS certificates of the connection, and each side signs the handshake frames that follow its
+/// proof (``FrameAuthenticator``). A heartbeat connection signs all later frames as well. The later frames of a data
+/// connection have only a checksum, and need TLS against an attacker on the path.
 package struct PeerHandshake: Sendable {
-    /// The protocol versions of this build. Version 2 adds the message length to a first chunk. Version 3 signs frames
-    /// and makes proofs cover the certificates. Version 4 adds pings on data connections. With version 5, a node can
-    /// always use TLS. The proofs cover the version ranges in the hellos, which prevents a downgrade attack.
-    package static let protocols: ClosedRange<UInt16> = 1...5
+    /// The protocol versions of this build. With version 5, a node can always use TLS. The proofs cover the version
+    /// ranges in the hellos, which prevents a downgrade attack.
+    package static let protocols: ClosedRange<UInt16> = 4...5
     static let firstEncryptingVersion: UInt16 = 5
-    private static let firstSigningVersion: UInt16 = 3
 
     /// The DER encodings of the two certificates of a TLS connection, as one side sees them.
     package struct Certificates: Sendable {
@@ -99,6 +97,8 @@ package struct PeerHandshake: Sendable {
         package var workerCode: UInt16 = 0
         /// The optional features that this node supports, as bits.
         package var features: UInt64 = 0
+        /// The bits that a peer must announce.
+        package var requiredFeatures: UInt64 = 0
         package var protocols = PeerHandshake.protocols
         /// The cluster's secrets. This node authenticates with the first, and accepts any of them from a peer.
         package var secrets: [PeerSecret]
@@ -205,8 +205,7 @@ package struct PeerHandshake: Sendable {
         if role == .acceptor { writeProof(into: &writer) }
         authenticator.encode(PeerFrame(kind: .welcome, payload: bootstrap), into: &writer)
         invariant(
-            !signsFrames || (authenticator.sendingKey != nil && authenticator.receivingKey != nil),
-            "both welcome frames are signed if the protocol version allows it")
+            authenticator.sendingKey != nil && authenticator.receivingKey != nil, "both welcome frames are signed")
         state = .welcome(peer)
         return HandshakeStep(output: writer.take(), outcome: .pending)
     }
@@ -222,17 +221,8 @@ package struct PeerHandshake: Sendable {
 
     // MARK: - Steps
 
-    /// Whether both sides speak a protocol that signs frames. False until the peer's hello has arrived.
-    private var signsFrames: Bool { (peer?.version ?? 0) >= PeerHandshake.firstSigningVersion }
-
-    /// Whether the node may act on a refusal that arrives now, which can make it stop or set its data aside.
-    ///
-    /// An older peer does not sign its refusals. They count only on a data connection, where they are as well protected
-    /// as the replication messages that would follow.
-    private var trustsRefusal: Bool {
-        guard case .welcome = state else { return false }
-        return signsFrames || parameters.kind == .data
-    }
+    /// Whether a refusal that arrives now is signed. Acting on one can make the node stop or set its data aside.
+    private var trustsRefusal: Bool { if case .welcome = state { true } else { false } }
 
     private mutating func receiveHello(_ payload: Bytes) throws(PeerRefusal) -> HandshakeStep {
         let hello: PeerHello
@@ -256,6 +246,14 @@ package struct PeerHandshake: Sendable {
     }
 
     private func check(_ hello: PeerHello) throws(PeerRefusal) {
+        // A node exits on the code `retired`, so that code would let one upgraded node stop all the others.
+        guard hello.features & parameters.requiredFeatures == parameters.requiredFeatures else {
+            throw PeerRefusal(
+                .version,
+                "node \(hello.identity.node.rawValue) runs a release before 0.5.0, which cannot run beside that of "
+                    + "node \(parameters.identity.node.rawValue): stop all nodes and upgrade them together, or first "
+                    + "upgrade them one by one to 0.5.0")
+        }
         let ownVersions = parameters.protocols
         let peerVersions = hello.protocols
         guard ownVersions.overlaps(peerVersions) else {
@@ -287,11 +285,11 @@ package struct PeerHandshake: Sendable {
         let side: Role = role == .dialler ? .acceptor : .dialler
         let input = hmacInput(.proof, of: side)
         guard let secret = parameters.secrets.first(where: { $0.authenticates(input, code: payload) }) else {
-            let proxy = signsFrames && certificates != nil ? ", or a proxy between them terminates TLS" : ""
+            let proxy = certificates != nil ? ", or a proxy between them terminates TLS" : ""
             throw PeerRefusal(
                 .secret, "\(peer.identity.node) does not share a secret with \(parameters.identity.node)\(proxy)")
         }
-        if signsFrames { authenticator.receivingKey = secret.derivedKey(for: hmacInput(.frameKey, of: side)) }
+        authenticator.receivingKey = secret.derivedKey(for: hmacInput(.frameKey, of: side))
         invariant(
             role == .dialler || authenticator.sendingKey == nil,
             "an acceptor sends its proof only after it has verified the dialler's")
@@ -317,7 +315,7 @@ package struct PeerHandshake: Sendable {
         let secret = parameters.secrets[0]
         let code = secret.authenticationCode(of: hmacInput(.proof, of: role))
         PeerFrame(kind: .proof, payload: code).encode(into: &writer)
-        if signsFrames { authenticator.sendingKey = secret.derivedKey(for: hmacInput(.frameKey, of: role)) }
+        authenticator.sendingKey = secret.derivedKey(for: hmacInput(.frameKey, of: role))
     }
 
     /// The domain separation labels for the HMAC. They differ because a proof is sent in the clear and a key never is.
@@ -330,7 +328,7 @@ package struct PeerHandshake: Sendable {
         var writer = ByteWriter()
         writer.writeLengthPrefixed(label.rawValue + (side == .dialler ? " dialler" : " acceptor"))
         var pairs = [(own: ownHello, peer: peerHello)]
-        if signsFrames, let certificates { pairs.append((certificates.own, certificates.peer)) }
+        if let certificates { pairs.append((certificates.own, certificates.peer)) }
         for (own, peer) in pairs {
             writer.writeLengthPrefixed(role == .dialler ? own : peer)
             writer.writeLengthPrefixed(role == .dialler ? peer : own)

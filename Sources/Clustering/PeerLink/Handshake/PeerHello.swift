@@ -48,9 +48,9 @@ struct PeerHello: Hashable, Sendable {
     /// Counts the connections that the sender's process opened, so that a late one does not replace a newer one.
     var attempt: UInt64
     var nonce: Bytes
-    /// The sender's listening address; nil if it runs an older release.
-    var listen: PeerAddress?
-    /// How far the sender's data directory had advanced at startup; nil for older releases. Sent only with `listen`.
+    /// The sender's listening address.
+    var listen: PeerAddress
+    /// How far the sender's data directory had advanced at startup; nil during a forced recovery.
     var positionAtStartup: StartupLogPosition?
 
     func encode() -> Bytes {
@@ -70,13 +70,11 @@ struct PeerHello: Hashable, Sendable {
         writer.write(features)
         writer.write(attempt)
         writer.write(nonce)
-        if let listen {
-            writer.write(listen.port)
-            writer.writeLengthPrefixed(listen.host)
-            if let positionAtStartup {
-                writer.write(positionAtStartup.incarnation.rawValue)
-                writer.write(positionAtStartup.frame)
-            }
+        writer.write(listen.port)
+        writer.writeLengthPrefixed(listen.host)
+        if let positionAtStartup {
+            writer.write(positionAtStartup.incarnation.rawValue)
+            writer.write(positionAtStartup.frame)
         }
         return writer.take()
     }
@@ -84,7 +82,7 @@ struct PeerHello: Hashable, Sendable {
     init(
         protocols: ClosedRange<UInt16>, kind: PeerConnectionKind, workerCode: UInt16, cluster: ClusterID?,
         identity: PeerIdentity, to: NodeID, features: UInt64, attempt: UInt64, nonce: Bytes,
-        listen: PeerAddress? = nil, positionAtStartup: StartupLogPosition? = nil
+        listen: PeerAddress, positionAtStartup: StartupLogPosition? = nil
     ) {
         precondition(nonce.count == PeerHello.nonceSize)
         self.protocols = protocols
@@ -127,7 +125,6 @@ struct PeerHello: Hashable, Sendable {
         features = try reader.read()
         attempt = try reader.read()
         nonce = Bytes(copying: try reader.readBytes(PeerHello.nonceSize))
-        guard !reader.isAtEnd else { return }
         let port: UInt16 = try reader.read()
         listen = PeerAddress(host: try reader.readString(limit: PeerHello.hostLimit), port: port)
         guard !reader.isAtEnd else { return }

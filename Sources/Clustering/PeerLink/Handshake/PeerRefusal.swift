@@ -3,7 +3,7 @@ package import Primitives
 /// Why a connection was not established. The codes are part of the protocol.
 package enum PeerRefusalCode: UInt8, Hashable, Sendable {
     case malformed = 1
-    /// The two sides have no protocol version in common.
+    /// The two sides have no protocol version in common, or one lacks features that the other requires.
     case version = 2
     /// The two sides belong to different clusters.
     case cluster = 3
@@ -22,8 +22,7 @@ package enum PeerRefusalCode: UInt8, Hashable, Sendable {
     case timeout = 10
     /// The process is refused permanently: its data directory was replaced, or its release is too old for the cluster.
     case retired = 11
-    /// The node's data directory was rolled back, so it has lost acknowledged writes. Sent only to nodes that report
-    /// `AuthenticatedPeer.positionAtStartup`, because older releases cannot decode this code.
+    /// The node's data directory was rolled back, so it has lost acknowledged writes.
     case wentBack = 12
     /// The node's data directory was rolled back, but there may be no majority without it. An operator must decide.
     case older = 13

@@ -17,17 +17,17 @@ package struct Heartbeat: Hashable, Sendable {
     package var loopStallTime: Interval
     /// Digest of the groups that the sender leads and this peer follows, with their terms.
     package var digest: UInt64
-    /// The number of the sender's last durable log frame, or 0 if there is none; nil for an older release.
-    package var frame: UInt64?
-    /// The sender's wall clock time; nil for an older release. Sent only together with `frame`.
-    package var wall: WallTime?
-    /// The sender's `cluster.failure_timeout`; nil for an older release. Sent only together with `wall`.
-    package var failureTimeout: Interval?
+    /// The number of the sender's last durable log frame, or 0 if there is none.
+    package var frame: UInt64
+    /// The sender's wall clock time.
+    package var wall: WallTime
+    /// The sender's `cluster.failure_timeout`.
+    package var failureTimeout: Interval
 
     package init(
         node: NodeID, incarnation: Incarnation, sequence: UInt64, sentAt: Instant, pendingSyncTime: Interval = .zero,
-        loopStallTime: Interval = .zero, digest: UInt64 = 0, frame: UInt64? = nil,
-        wall: WallTime? = nil, failureTimeout: Interval? = nil
+        loopStallTime: Interval = .zero, digest: UInt64 = 0, frame: UInt64 = 0,
+        wall: WallTime = .zero, failureTimeout: Interval = .zero
     ) {
         self.node = node
         self.incarnation = incarnation
@@ -49,11 +49,9 @@ package struct Heartbeat: Hashable, Sendable {
         writer.write(pendingSyncTime.nanoseconds)
         writer.write(loopStallTime.nanoseconds)
         writer.write(digest)
-        guard let frame else { return }
         writer.write(frame)
-        guard let wall else { return }
         writer.write(wall.milliseconds)
-        if let failureTimeout { writer.write(failureTimeout.nanoseconds) }
+        writer.write(failureTimeout.nanoseconds)
     }
 
     /// - Throws: `DecodingFailure` if a required field is missing.
@@ -65,8 +63,8 @@ package struct Heartbeat: Hashable, Sendable {
         pendingSyncTime = Interval(nanoseconds: try reader.read())
         loopStallTime = Interval(nanoseconds: try reader.read())
         digest = try reader.read()
-        if !reader.isAtEnd { frame = try reader.read(UInt64.self) }
-        if !reader.isAtEnd { wall = WallTime(milliseconds: try reader.read()) }
-        if !reader.isAtEnd { failureTimeout = Interval(nanoseconds: try reader.read()) }
+        frame = try reader.read(UInt64.self)
+        wall = WallTime(milliseconds: try reader.read())
+        failureTimeout = Interval(nanoseconds: try reader.read())
     }
 }

@@ -11,13 +11,13 @@ package struct HeartbeatSources: Sendable {
     package var digest: @Sendable (NodeID) -> UInt64
     /// Returns the number of the last durable log frame, or 0 if there is none.
     package var frame: @Sendable () -> UInt64
-    /// Returns the wall clock time, or nil to omit it from heartbeats.
-    package var wall: @Sendable () -> WallTime?
+    /// Returns the wall clock time.
+    package var wall: @Sendable () -> WallTime
 
     package init(
         pendingSyncTime: @escaping @Sendable (Instant) -> Interval = { _ in .zero },
         digest: @escaping @Sendable (NodeID) -> UInt64 = { _ in 0 },
-        frame: @escaping @Sendable () -> UInt64 = { 0 }, wall: @escaping @Sendable () -> WallTime? = { nil }
+        frame: @escaping @Sendable () -> UInt64 = { 0 }, wall: @escaping @Sendable () -> WallTime = { .zero }
     ) {
         self.pendingSyncTime = pendingSyncTime
         self.digest = digest

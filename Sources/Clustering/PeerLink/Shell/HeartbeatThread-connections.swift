@@ -229,7 +229,7 @@ extension HeartbeatThread {
             }
             let now = MonotonicClock.now()
             service.withShared { shared in
-                if let frame = heartbeat.frame { shared.logPositionTracker.heard(frame: frame, from: peer.identity) }
+                shared.logPositionTracker.heard(frame: heartbeat.frame, from: peer.identity)
                 shared.liveness.heartbeat(heartbeat, now: now, into: &shared.verdicts)
             }
         case .farewell:

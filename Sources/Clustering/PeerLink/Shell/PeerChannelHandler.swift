@@ -125,17 +125,12 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private func encodeBacklog() {
         while chunksInFlight < PeerChannelHandler.chunkWindow, !backlog.isEmpty {
             while outputBuffer.readableBytes < PeerFrame.chunkSize,
-                let chunk = backlog.next(announcesMessageLength: announcesMessageLength)
+                let chunk = backlog.next()
             {
                 encode(chunk.parts, count: chunk.count, isContinued: chunk.isContinued, total: chunk.total)
             }
             writeOutputBuffer(isChunk: true)
         }
-    }
-
-    private var announcesMessageLength: Bool {
-        if case .open(let peer) = phase { return peer.version >= 2 }
-        return false
     }
 
     /// Continues sending queued messages after a chunk has been written to the socket.
@@ -336,7 +331,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
             } catch {
                 throw .payload(error)
             }
-        case .heartbeat where peer.sendsPings && frame.payload.isEmpty: break
+        case .heartbeat where frame.payload.isEmpty: break
         default:
             throw .unexpected(frame.kind)
         }
@@ -401,7 +396,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
             phase = .open(peer)
             reader.limit = PeerFrame.maximumPayload
             timeout?.cancel()
-            if peer.sendsPings { scheduleWatchdog() }
+            scheduleWatchdog()
             owner.linkOpened(self, peer, bootstrap: bootstrap)
         case .refused(let refusal): fail(.closed, text: "refused: \(refusal)")
         case .refusedByPeer(let refusal):
@@ -409,10 +404,6 @@ final class PeerChannelHandler: ChannelInboundHandler {
             fail(.closed, text: "refused by the peer: \(refusal)")
         }
     }
-}
-
-extension AuthenticatedPeer {
-    fileprivate var sendsPings: Bool { version >= 4 }
 }
 
 extension ConnectionWatchdog {

@@ -45,7 +45,8 @@ extension PeerLinks: PeerConnectionOwner {
     }
 
     private func considerUnknownPeer(_ unknownPeer: AuthenticatedPeer) {
-        guard !isStopped, index(of: unknownPeer.identity.node) == nil, let address = unknownPeer.listen else { return }
+        guard !isStopped, index(of: unknownPeer.identity.node) == nil else { return }
+        let address = unknownPeer.listen
         if delegate?.admits(unknownPeer, at: address) ?? false {
             add(PeerEndpoint(node: unknownPeer.identity.node, address: address))
         }
@@ -77,7 +78,7 @@ extension PeerLinks: PeerConnectionOwner {
         logger.info("connected to \(name(of: node)) (\(peer.identity))")
         if peer.workerCode != configuration.layout {
             logger.info(
-                "\(name(of: node)) has another number of shards or an older release, so one thread relays its traffic",
+                "\(name(of: node)) has another number of shards, so one thread relays its traffic",
                 metadata: ["own": "\(max(configuration.workers, 1))", "peer": "\(max(peer.workerCode & 0xFF, 1))"])
         }
         // Tell the delegate that the peer's process is alive before telling it that the peer link is up.

@@ -30,11 +30,6 @@ extension QueueService {
         }
     }
 
-    /// Whether a node supports message browsing. True unless the node is known to run an older release.
-    package func canBrowse(at node: NodeID) -> Bool {
-        host.featureLevel(of: node).map { $0 >= ClusterFeature.singleMessages.level } ?? true
-    }
-
     func refuseScanChunkReads(of group: GroupID) {
         for (id, read) in scanChunkReads.sorted(by: { $0.key < $1.key }) where read.group == group {
             scanChunkReads[id] = nil

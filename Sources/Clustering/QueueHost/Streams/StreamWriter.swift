@@ -130,7 +130,7 @@ final class StreamWriter {
                 let chunk = next.chunk(from: entry, in: queue, sharesMemory: sharesMemory && current?.index == index)
             {
                 buffer(chunk)
-                origins.add(next, of: entry, mayShare: stream.host.topology.isEnabled(.sharedLogSegments))
+                origins.add(next, of: entry, mayShare: stream.host.topology.hasReachedFloor)
                 logged.add(next)
             } else if source.failures < 3 {
                 readEntries(for: queue)

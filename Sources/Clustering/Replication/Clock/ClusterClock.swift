@@ -5,8 +5,8 @@ package import Primitives
 /// that is ahead of the median by no more than `agreement`.
 package struct ClusterClock {
     private struct Reading {
-        /// The peer's offset from this process's monotonic clock, in milliseconds; nil if the peer sends no time.
-        var offset: Int64?
+        /// The peer's offset from this process's monotonic clock, in milliseconds.
+        var offset: Int64
         /// The heartbeat's sequence number, because the same heartbeat may be reported more than once.
         var sequence: UInt64
     }
@@ -48,18 +48,18 @@ package struct ClusterClock {
         update()
     }
 
-    /// Records a reading of a peer's wall clock. `wall` is nil if the peer sends no time.
-    package mutating func record(_ wall: WallTime?, of node: NodeID, sequence: UInt64, at now: Instant) {
+    /// Records a reading of a peer's wall clock.
+    package mutating func record(_ wall: WallTime, of node: NodeID, sequence: UInt64, at now: Instant) {
         guard peerReadings[node]?.sequence != sequence else { return }
-        let offset = wall.map { ClusterClock.offset(of: $0, at: now) }
+        let offset = ClusterClock.offset(of: wall, at: now)
         let previousReading = peerReadings.updateValue(Reading(offset: offset, sequence: sequence), forKey: node)
-        if let offset, let previousOffset = previousReading?.offset,
+        if let previousOffset = previousReading?.offset,
             previousOffset - ClusterClock.maximumHeartbeatDelay...previousOffset ~= offset
         {
             peerReadings[node]?.offset = previousOffset
             return
         }
-        if previousReading == nil || previousReading?.offset != offset { update() }
+        if previousReading?.offset != offset { update() }
     }
 
     package mutating func forget(_ node: NodeID) {
@@ -69,7 +69,7 @@ package struct ClusterClock {
     private mutating func update() {
         let hasMajority = (peerReadings.count + 1) * 2 > size
         guard hasMajority || !isKnown else { return }
-        let offsets = (peerReadings.values.compactMap(\.offset) + [ownOffset]).sorted()
+        let offsets = (peerReadings.values.map(\.offset) + [ownOffset]).sorted()
         // A minority of the nodes can serve if it has most of the voters. Three clocks suffice to outvote a wrong one.
         medianOffset = hasMajority || offsets.count >= 3 ? offsets[(offsets.count - 1) / 2] : ownOffset
         isKnown = hasMajority

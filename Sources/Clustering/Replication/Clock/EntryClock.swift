@@ -18,8 +18,8 @@ package final class EntryClock {
 
     func forget(_ node: NodeID) { clusterClock.forget(node) }
 
-    /// Records the clock reading in a peer's heartbeat. `wall` is nil if the peer runs an older release.
-    package func receive(_ wall: WallTime?, sequence: UInt64, from node: NodeID, now: Instant) {
+    /// Records the clock reading in a peer's heartbeat.
+    package func receive(_ wall: WallTime, sequence: UInt64, from node: NodeID, now: Instant) {
         shard.now = now
         guard shard.peers[node] != nil else { return }
         shard.workers.enqueue(.clock(node, wall, sequence: sequence))

@@ -43,6 +43,13 @@ package struct PendingCommands {
         while let batch = rest.popFirst() { append(batch) }
     }
 
+    mutating func prepend(_ batch: Proposal) {
+        let later = self
+        removeAll()
+        append(batch)
+        append(later)
+    }
+
     /// Removes as many command batches as fit into one log entry, at least one, and concatenates them.
     package mutating func takeEntry(sizeLimit: Int = .max) -> (headers: Bytes, bodies: Bytes)? {
         guard let first = batches.popFirst() else { return nil }

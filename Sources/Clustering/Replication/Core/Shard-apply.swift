@@ -9,9 +9,9 @@ extension Shard {
 
     /// Turns pending commands into entries while the in-flight limits allow it. Busier groups thus get larger entries.
     func propose(_ replica: Replica) {
-        // A new metadata leader must register the nodes' data directories before it proposes any queue declaration.
-        guard replica.group != .topology || replica.isServing else { return }
-        guard replica.hasPending, !clock.awaitsTime(replica, now: now) else { return }
+        guard replica.hasPending, replica.machine?.mayPropose == true, !clock.awaitsTime(replica, now: now) else {
+            return
+        }
         if replica.defersPending(at: now) { return scheduleDeferred(of: replica) }
         while let leadership = replica.leadership, !leadership.pending.isEmpty, mayProposeEntry(replica, leadership) {
             let (commit, last) = (replica.raft.commit, replica.raft.lastIndex)
@@ -104,6 +104,12 @@ extension Shard {
     func submit(_ batch: Proposal, to replica: Replica) {
         guard let leadership = replica.leadership else { return }
         leadership.pending.append(batch)
+        enqueue(replica)
+    }
+
+    /// Like `submit`, for the command that changes the rules by which all waiting commands must be applied.
+    func submit(upgrade: Proposal, to replica: Replica) {
+        replica.leadership?.pending.prepend(upgrade)
         enqueue(replica)
     }
 

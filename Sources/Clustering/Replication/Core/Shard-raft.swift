@@ -72,7 +72,8 @@ extension Shard {
             activate(replica)
         }
         for envelope in ready.sendNow {
-            if case .vote = envelope.message, !topology.isEnabled(.earlyVoteRequests) {
+            // Below the floor, the node may go back to a release that would reuse the term of an unsynced vote.
+            if case .vote = envelope.message, !topology.hasReachedFloor {
                 barriers.add(envelope.message, to: envelope.to, group: replica.group)
             } else {
                 send(envelope.message, to: envelope.to, group: replica.group)

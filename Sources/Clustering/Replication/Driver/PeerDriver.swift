@@ -190,9 +190,7 @@ package final class PeerDriver: PeerLinksDelegate {
         // The metadata may have removed the peer since its admission. Reset, so that a new handshake readmits it.
         guard shard.peers[peer.node] != nil else { return shell.execute { [self] in reset(peer.node, .closed) } }
         let level = FeatureLevel(bits: links?.features(of: peer.node) ?? 0)
-        var route = links?.route(to: peer.node)
-        route?.opensOnUse = level >= ClusterFeature.largeClusters.level
-        shard.workers.peerLinkOpened(to: peer.node, route: route)
+        shard.workers.peerLinkOpened(to: peer.node, route: links?.route(to: peer.node))
         shard.peerLinkUp(peer, knowing: level, now: shell.now)
         node.setNeedsFlush()
     }
@@ -250,12 +248,13 @@ package final class PeerDriver: PeerLinksDelegate {
             let linkedIdentity = links.linkedPeer(peer)
             if let linkedIdentity, links.isRolledBack(linkedIdentity) { shard.rollbacks.noteRollback(linkedIdentity) }
             guard case .up = links.liveness(of: peer), let heartbeat = links.lastHeartbeat(of: peer) else { continue }
-            if let linkedIdentity, linkedIdentity.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
-                shard.startHistories.recordPosition(linkedIdentity, frame: frame)
+            if let linkedIdentity, linkedIdentity.incarnation == heartbeat.incarnation {
+                shard.startHistories.recordPosition(linkedIdentity, frame: heartbeat.frame)
             }
             shard.clock.receive(heartbeat.wall, sequence: heartbeat.sequence, from: peer, now: shell.now)
             shard.leaders.receive(digest: heartbeat.digest, from: peer, now: shell.now)
-            guard let timeout = heartbeat.failureTimeout, shard.peers[peer]?.failureTimeout != timeout else { continue }
+            let timeout = heartbeat.failureTimeout
+            guard shard.peers[peer]?.failureTimeout != timeout else { continue }
             shard.peers[peer]?.failureTimeout = timeout
             shell.note(.failureTimeout(peer, timeout))
         }

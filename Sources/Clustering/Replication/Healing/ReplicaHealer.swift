@@ -74,7 +74,7 @@ package final class ReplicaHealer {
         }
         let total = shard.planted(.healsDuringPartition) ? .max : shard.clusterMembers.count
         let away = absences.observe(away: absentNodes, of: total, ignoring: healedNodes, now: shard.now)
-        guard shard.replicas[.topology]?.isServing ?? false, shard.topology.isEnabled(.largeClusters) else {
+        guard shard.replicas[.topology]?.isServing ?? false else {
             (pass, moves, lastEvent) = (nil, [:], nil)
             return
         }

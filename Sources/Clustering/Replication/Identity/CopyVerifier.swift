@@ -5,7 +5,6 @@ import Topology
 protocol CopyVerifierHost: ShardContext {
     var lossRecovery: LossRecovery { get }
 
-    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
     func registeredDirectory(of node: NodeID) -> StoreID?
 }
 
@@ -101,7 +100,7 @@ package final class CopyVerifier {
         endVoterWaitIfDue(isListening: { _ in !isReplicating }, now: shard.now)
         guard isPending else { return }
         if mayLackWrites { copiedOrNewNodes.insert(peer) }
-        let canReport = shard.peers.hasAdmitted(peer) && shard.linkedPeer(peer, knows: .returningStores)
+        let canReport = shard.peers.hasAdmitted(peer) && shard.isLinked(peer)
         if shard.configuration.verifiesEveryStart, canReport, reports[peer] == nil {
             awaitedReporters.insert(peer)
             shard.lossRecovery.askForLogEnds()

@@ -73,7 +73,7 @@ package struct DirectoryHighWaterMarks {
     }
 
     /// Whether a process lacks writes that were reported as durable in its data directory.
-    /// - Parameter positionAtStartup: where the log ended at startup; nil if the process's release does not report it.
+    /// - Parameter positionAtStartup: where the log ended at startup; nil during a forced recovery.
     package func hasRolledBack(_ identity: PeerIdentity, positionAtStartup: StartupLogPosition?) -> Bool {
         if isMarkedRolledBack(identity) { return true }
         guard let positionAtStartup, let known = marks[identity.directoryID], known.incarnation <= identity.incarnation

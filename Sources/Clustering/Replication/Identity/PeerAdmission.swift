@@ -50,7 +50,7 @@ package final class PeerAdmission {
     /// directory may replace a lost one, so it may connect, but counts towards no quorum until the metadata admits it.
     ///
     /// - Parameters:
-    ///   - positionAtStartup: where the peer's log ended; nil during a forced recovery, and for an older release.
+    ///   - positionAtStartup: where the peer's log ended; nil during a forced recovery.
     ///   - heard: the log positions that heartbeats have reported for the peer's data directory.
     ///   - isRolledBack: whether the heartbeats of this process have reported a decreasing position.
     package func refusal(
@@ -59,17 +59,17 @@ package final class PeerAdmission {
     ) -> PeerRefusal? {
         let node = peer.node.rawValue
         if let reason = retirementReason(of: peer.directoryID, peer.node) { return PeerRefusal(.retired, reason) }
-        guard level >= requiredLevel else {
+        guard level >= shard.topology.featureLevel else {
             return PeerRefusal(
                 .retired,
                 "node \(node) runs an older release than the rest of the cluster: start it with the newer release")
         }
         guard !shard.planted(.trustsRollbacks) else { return nil }
         shard.startHistories.recordPosition(heard, of: peer)
-        if positionAtStartup == nil && level >= ClusterFeature.returningStores.level { shard.rollbacks.accepted(peer) }
+        if positionAtStartup == nil { shard.rollbacks.accepted(peer) }
         if isRolledBack { shard.rollbacks.noteRollback(peer) }
         let older = "the data directory of node \(node) was rolled back to an older copy"
-        switch shard.rollbacks.verdict(on: peer, positionAtStartup: positionAtStartup, knowing: level) {
+        switch shard.rollbacks.verdict(on: peer, positionAtStartup: positionAtStartup) {
         case .welcome, .awaitsStartHistories: return nil
         case .staleIncarnation(let known): return .staleIncarnation(peer, by: known)
         case .isReplaceable: return PeerRefusal(.wentBack, older)
@@ -79,11 +79,6 @@ package final class PeerAdmission {
                 "\(older), and there is no majority without it: start all other nodes. Only if their data is "
                     + "lost or restored too, see 'warren recover --help'; recovery can lose confirmed messages")
         }
-    }
-
-    /// A release without epochs would number new queues differently after a forced recovery.
-    private var requiredLevel: FeatureLevel {
-        max(shard.topology.featureLevel, shard.epoch.isFirst ? .first : ClusterFeature.epochs.level)
     }
 
     /// Returns why a retired data directory is refused; nil if the directory may connect.

@@ -1,7 +1,7 @@
 package import PeerLink
 package import Primitives
 import Raft
-package import Topology
+import Topology
 
 protocol RollbackDetectorHost: ShardContext {
     var isMetadataCurrent: Bool { get }
@@ -39,8 +39,8 @@ package final class RollbackDetector {
 
     // MARK: Log positions
 
-    /// Whether rollback detection is enabled in the cluster. After a start, the local metadata may not show that yet.
-    private var isEnabled: Bool { shard.topology.isEnabled(.returningStores) || highWaterMarks.isRestored }
+    /// Whether this node knows enough of the cluster to judge others.
+    private var isEnabled: Bool { shard.topology.hasReachedFloor || highWaterMarks.isRestored }
 
     /// Records how far a peer has synced its log, as reported in its heartbeat.
     package func heard(_ identity: PeerIdentity, frame: UInt64) { highWaterMarks.heard(identity, frame: frame) }
@@ -66,12 +66,8 @@ package final class RollbackDetector {
 
     /// Decides whether a node may be connected.
     ///
-    /// - Parameters:
-    ///   - positionAtStartup: what the node found in its data directory when it started; nil for an older release.
-    ///   - level: the feature level of its release.
-    package func verdict(
-        on identity: PeerIdentity, positionAtStartup: StartupLogPosition?, knowing level: FeatureLevel = .first
-    ) -> RollbackVerdict {
+    /// - Parameter positionAtStartup: what the node found in its data directory; nil during a forced recovery.
+    package func verdict(on identity: PeerIdentity, positionAtStartup: StartupLogPosition?) -> RollbackVerdict {
         guard isEnabled else { return .welcome }
         if let known = highWaterMarks.highWaterMark(of: identity.directoryID)?.incarnation, known > identity.incarnation
         {
@@ -79,7 +75,7 @@ package final class RollbackDetector {
         }
         guard highWaterMarks.hasRolledBack(identity, positionAtStartup: positionAtStartup) else { return .welcome }
         shard.distrust(identity.node)
-        if level >= ClusterFeature.storeHistories.level && !highWaterMarks.isMarkedRolledBack(identity) {
+        if !highWaterMarks.isMarkedRolledBack(identity) {
             suspectedProcesses = suspectedProcesses.filter { $0.node != identity.node }.union([identity])
             return .awaitsStartHistories
         }
@@ -90,7 +86,7 @@ package final class RollbackDetector {
 
     /// Whether this node would detect a rollback if a peer's process started with its log ending at `mark`.
     package func wouldDetectRollback(_ identity: PeerIdentity, finding mark: StartupLogPosition) -> Bool {
-        shard.topology.isEnabled(.returningStores) && highWaterMarks.hasRolledBack(identity, positionAtStartup: mark)
+        shard.topology.hasReachedFloor && highWaterMarks.hasRolledBack(identity, positionAtStartup: mark)
     }
 
     /// Handles a peer that lacks entries which it acknowledged before it restarted.

@@ -37,8 +37,6 @@ package struct StartHistories: Hashable, Sendable {
     package static let startLimit = 32
     /// The maximum number of data directories: enough for 31 nodes, and for twice as many replaced directories.
     package static let directoryLimit = 96
-    /// The limit in releases without `ClusterFeature.largeClusters`. They reject lists that exceed it by more than one.
-    package static let smallDirectoryLimit = 24
 
     /// The recent node starts on each data directory, ordered by start counter. No list is empty.
     private var starts: [StoreID: [NodeStart]] = [:]

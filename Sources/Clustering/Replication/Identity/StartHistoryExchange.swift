@@ -18,7 +18,6 @@ protocol StartHistoryExchangeHost: ShardContext {
     var balancer: LeadershipBalancer { get }
 
     func registeredDirectory(of node: NodeID) -> StoreID?
-    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
     func peerLinkDown(_ node: NodeID, now: Instant)
     func distrust(_ node: NodeID)
     func writeReplicaMetadata(_ replica: Replica)
@@ -45,8 +44,6 @@ package final class StartHistoryExchange {
     /// Where the log ended at startup, which peers check for a rollback; nil if an operator has recovered it.
     package private(set) var positionAtStartup: StartupLogPosition?
     private var hadQueuesAtStart = false
-    /// Whether a stored or received list was too long for an older release, which proves that no node runs one.
-    private var hasSeenLongList = false
     /// Whether the list of past node starts was found on disk, which implies that all nodes support that format.
     private(set) var isRecorded = false
     /// Whether the list of past node starts must be saved: it has changed, or no Raft entry has followed a start yet.
@@ -72,7 +69,6 @@ package final class StartHistoryExchange {
         let storedMetadata = recovered.groups.first { $0.group == .topology }.map { ReplicaMetadata(storedIn: $0) }
         if let recorded = storedMetadata?.startHistories {
             known = recorded
-            noteLength(of: recorded)
             isRecorded = true
         }
         shard.epochs.enter(storedMetadata?.epoch ?? .first, awaitingNext: storedMetadata?.awaitsEpoch ?? false)
@@ -116,7 +112,7 @@ package final class StartHistoryExchange {
 
     /// Lists the members for a peer, whose data may be a copy from before some of them were admitted or removed.
     private func memberList(for peer: NodeID) -> StartHistoryMessage.MemberList? {
-        guard shard.linkedPeer(peer, knows: .largeClusters), let metadata = shard.replicas[.topology] else {
+        guard shard.isLinked(peer), let metadata = shard.replicas[.topology] else {
             return nil
         }
         let nodes = awaitsEpoch ? shard.epochs.ownMembers(of: metadata) : metadata.descriptor.members.map(\.node)
@@ -174,18 +170,11 @@ package final class StartHistoryExchange {
 
     /// The list of past node starts to store on disk; nil while an older release might have to read the data.
     var recordable: StartHistories? {
-        isRecorded || shard.topology.isEnabled(.storeHistories) ? known : nil
+        isRecorded || shard.topology.hasReachedFloor ? known : nil
     }
 
-    private func noteLength(of startHistories: StartHistories) {
-        if startHistories.directoryCount > StartHistories.smallDirectoryLimit + 1 { hasSeenLongList = true }
-    }
-
-    /// Bounds a list to what every release in the cluster can read.
     private func bounded(_ startHistories: StartHistories) -> StartHistories {
-        let isLarge = hasSeenLongList || shard.peers.isLargeCluster || shard.topology.isEnabled(.largeClusters)
-        return startHistories.limited(
-            to: isLarge ? StartHistories.directoryLimit : StartHistories.smallDirectoryLimit, keeping: directoriesInUse)
+        startHistories.limited(to: StartHistories.directoryLimit, keeping: directoriesInUse)
     }
 
     private var directoriesInUse: Set<StoreID> {
@@ -252,11 +241,10 @@ package final class StartHistoryExchange {
 
     // MARK: Messages
 
-    /// Sends a newly connected peer the list of past node starts, to detect rolled-back disks. A peer on an older
-    /// release cannot compare such lists, and is checked only in the connection handshake.
+    /// Sends a newly connected peer the list of past node starts, to detect rolled-back disks.
     func peerLinkUp(_ peer: NodeID) {
         let isSkipped = shard.planted(.mergesHistories) || shard.planted(.trustsRollbacks)
-        guard shard.linkedPeer(peer, knows: .storeHistories), !isSkipped else {
+        guard !isSkipped else {
             return shard.copyVerifier.confirm(by: peer)
         }
         shard.peers[peer]?.startHistoryCheck = .awaited
@@ -293,9 +281,6 @@ package final class StartHistoryExchange {
     /// Returns the start histories to send to a peer. Lists are compared per directory, so a peer that has merged one
     /// list needs only the directories that have changed since. This node's own is always sent, for its pending start.
     private func takeUpdate(for peer: NodeID) -> StartHistories {
-        guard shard.peers[peer]?.featureLevel ?? .first >= ClusterFeature.largeClusters.level else {
-            return known.limited(to: StartHistories.smallDirectoryLimit + 1, keeping: directoriesInUse)
-        }
         guard shard.peers.isLargeCluster, shard.peers[peer]?.startHistoryCheck == .compatible,
             let base = sharedHistories[peer],
             base.directoryCount <= 2 * StartHistories.directoryLimit, let receiver = shard.peers.process(on: peer)
@@ -373,7 +358,6 @@ package final class StartHistoryExchange {
         if shard.peers.isLargeCluster {
             sharedHistories[peer, default: StartHistories()].overwrite(with: message.startHistories)
         }
-        noteLength(of: message.startHistories)
         adopt(bounded(merged))
         let mayLackWrites = message.isUnverified || shard.registeredDirectory(of: peer) != process.directoryID
         let isReplicating = peerHistories[process.directoryID].last?.hasLaterEntries ?? false

@@ -10,7 +10,6 @@ protocol LeaderDirectoryHost: ShardContext {
     func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool
     func retransmit(_ replica: Replica, to node: NodeID)
     func leaderSuspected(_ replica: Replica)
-    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
 }
 
 /// Keeps the nodes' knowledge of who leads each group in agreement.
@@ -42,7 +41,7 @@ package final class LeaderDirectory {
         for peer in shard.peerNodes where replica.descriptor.member(peer) == nil { notify(peer, of: [replica]) }
     }
 
-    /// Tells the nodes without a replica that this node has stepped down. Older releases ignore the message.
+    /// Tells the nodes without a replica that this node has stepped down.
     func withdraw(_ replica: Replica) {
         guard !replica.isVolatile, replica.machine?.servesOtherNodes == true, !shard.planted(.keepsAnnouncements) else {
             return
@@ -76,8 +75,7 @@ package final class LeaderDirectory {
     }
 
     private func notify(_ peer: NodeID, of led: [Replica]) {
-        // Older releases reject leader announcements. Take the peer's version from its handshake; the metadata may lag.
-        guard !led.isEmpty, shard.linkedPeer(peer, knows: .membership) else { return }
+        guard !led.isEmpty, shard.isLinked(peer) else { return }
         send(.leaderAnnouncement, leaderships: led.map { ($0.group, $0.raft.term) }, to: peer)
     }
 

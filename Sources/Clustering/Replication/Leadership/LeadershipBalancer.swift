@@ -12,7 +12,6 @@ protocol LeadershipBalancerHost: ShardContext {
     func reachableVoters(of replica: Replica) -> [NodeID]
     func isMajorityUp(_ replica: Replica) -> Bool
     func reaches(_ other: NodeID) -> Bool
-    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
 }
 
@@ -258,8 +257,7 @@ package final class LeadershipBalancer {
     }
 
     private func requestLeaderships(from peers: [NodeID]) {
-        // Leaderships are requested with an empty leader announcement, which older releases ignore.
-        guard shard.topology.isEnabled(.membership) else { return }
+        // Leaderships are requested with an empty leader announcement.
         for peer in peers where shard.isLinked(peer) {
             shard.peers.outboxes[peer]?.outbox.append(.leaderAnnouncement, group: .topology) { _ in }
         }
@@ -362,7 +360,7 @@ package final class LeadershipBalancer {
         let notifiesAllPeers = connectivity.nextReport <= shard.now
         if notifiesAllPeers { connectivity.nextReport = .distantFuture }
         for peer in shard.peerNodes
-        where (notifiesAllPeers || peer == newLink) && shard.linkedPeer(peer, knows: .partialPartitions) {
+        where (notifiesAllPeers || peer == newLink) && shard.isLinked(peer) {
             shard.peers.outboxes[peer]?.outbox.append(.reachableNodes, group: .topology) { writer in
                 for other in nodes { writer.write(other.rawValue) }
             }

@@ -35,6 +35,9 @@ package protocol HostedMachine: AnyObject {
 
     // MARK: Leading
 
+    /// False to keep all proposed commands waiting. Call `ReplicaHandle.setNeedsFlush` when that changes.
+    var mayPropose: Bool { get }
+
     /// The replica was elected. It may not have applied all committed entries yet.
     func didBecomeLeader()
     /// The leader has applied every entry that was committed before its term.
@@ -87,6 +90,7 @@ extension HostedMachine {
     package var isUrgent: Bool { false }
     package var servesOtherNodes: Bool { false }
     package var hasClients: Bool { true }
+    package var mayPropose: Bool { true }
 
     package func pinsLog() -> Bool { false }
     package func persist(then done: @escaping () -> Void) { done() }

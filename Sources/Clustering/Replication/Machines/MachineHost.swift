@@ -73,9 +73,6 @@ package final class MachineHost {
     /// Whether the failure detector considers a node up; true for this node.
     package func isUp(_ other: NodeID) -> Bool { shard.isUp(other) }
 
-    /// The feature level that another node supports; nil until it has connected.
-    package func featureLevel(of other: NodeID) -> FeatureLevel? { shard.peers[other]?.featureLevel }
-
     package func isBackedUp(_ peer: NodeID) -> Bool { shard.peers[peer]?.isBackedUp ?? false }
 
     package var ownIncarnation: Incarnation { shard.incarnation }

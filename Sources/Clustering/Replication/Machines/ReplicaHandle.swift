@@ -56,6 +56,9 @@ package final class ReplicaHandle {
     /// Queues commands for the next entry. They are dropped if this replica does not lead or loses the leadership.
     package func propose(_ proposal: Proposal) { shard.submit(proposal, to: replica) }
 
+    /// Like `propose`, but ahead of all commands that are waiting for an entry.
+    package func propose(upgrade: Proposal) { shard.submit(upgrade: upgrade, to: replica) }
+
     /// Asks the shard to call `answerRead` and `flush` at the end of this tick.
     package func setNeedsFlush() { shard.enqueue(replica) }
 
@@ -66,9 +69,6 @@ package final class ReplicaHandle {
     package func noteFirstConfirm() { shard.reports.note(.firstConfirm(term), of: replica, at: shard.now) }
 
     package func resumeMembershipChange() { shard.membership.reconcileIfNeeded(replica) }
-
-    /// Asks the followers to confirm the leadership. `readIndexAnswered` reports the result, possibly at once.
-    package func confirmLeadership(id: UInt64) { shard.linearizableReads.confirmLeadership(replica, id) }
 
     /// Starts a linearizable read: confirms the leadership, then calls `answerRead` once all earlier commands are
     /// applied.

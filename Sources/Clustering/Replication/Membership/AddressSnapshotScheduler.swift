@@ -25,8 +25,7 @@ final class AddressSnapshotScheduler {
     func runTimers() {
         guard nextDeadline <= shard.now else { return }
         nextDeadline = .distantFuture
-        guard let replica = shard.replicas[.topology], shard.topology.isEnabled(.largeClusters),
-            replica.locations.base < index
+        guard let replica = shard.replicas[.topology], replica.locations.base < index
         else { return }
         shard.snapshotTaker.takeNow(replica)
         // Check again later, because the snapshot may not have started, or may be abandoned.

@@ -290,7 +290,7 @@ final class MembershipReconciler {
     /// With an odd number of voters this costs no fault tolerance: removing one voter would not reduce the quorum.
     private func staysVoter(_ member: GroupDescriptor.Member, _ replica: Replica, after target: GroupDescriptor) -> Bool
     {
-        guard shard.topology.isEnabled(.returningStores), member.role == .voter,
+        guard member.role == .voter,
             !shard.lossRecovery.isLost(member.directoryID),
             shard.topology.isReplaced(member.directoryID, of: member.node),
             !shard.topology.isRetired(member.directoryID, of: member.node),

@@ -21,7 +21,7 @@ extension Shard {
     /// directory. A queue replicates to such a new directory only during a membership change.
     func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool {
         if isMember(peer, of: replica) { return true }
-        guard topology.isEnabled(.returningStores), let member = replica.descriptor.member(peer),
+        guard let member = replica.descriptor.member(peer),
             let directoryID = peers[peer]?.directoryID, topology.directoryID(of: peer) == directoryID
         else { return false }
         return replica.group == .topology

@@ -27,7 +27,7 @@ final class VoterReconciler {
 
     /// A cluster in which all nodes vote keeps that configuration until another node joins.
     private func isResponsible(for replica: Replica) -> Bool {
-        guard replica.group == .topology, replica.isServing, shard.topology.isEnabled(.largeClusters) else {
+        guard replica.group == .topology, replica.isServing else {
             return false
         }
         let nodes = shard.clusterMembers

@@ -15,9 +15,10 @@ final class HostedMetadata: HostedMachine {
 
     var state: any GroupState { shard.topology }
     var isUrgent: Bool { true }
+    var mayPropose: Bool { replica.isServing }
 
-    /// On a new metadata leader, registers changed data directories ahead of all waiting commands. Otherwise a new
-    /// queue could be placed on a disk that has been replaced.
+    /// On a new metadata leader, raises the feature level and registers changed data directories ahead of all waiting
+    /// commands. Otherwise a new queue could be placed on a disk that has been replaced.
     func startServing() {
         guard let leadership = replica.leadership else { return }
         let waitingCommands = leadership.pending

@@ -23,6 +23,7 @@ struct MetadataEffects {
     func apply(_ entry: Entry) {
         invariant(shard.isMain, "only the main shard applies the metadata log")
         var results: [TopologyApplied] = []
+        let wasBelowFloor = !shard.topology.hasReachedFloor
         var unpublishedResults = withdrawReplayedVersion()
         shard.topology.apply(entry, into: &results)
         unpublishedResults += results
@@ -42,6 +43,7 @@ struct MetadataEffects {
             shard.absences.noteRedeclaration(applied.outcome)
             shard.output.topologyApplied.append(applied)
         }
+        if wasBelowFloor && shard.topology.hasReachedFloor { shard.metadataProposer.reachedFloor() }
         shard.metadataProposer.forwardDue()
     }
 
@@ -82,9 +84,7 @@ struct MetadataEffects {
         case .featureLevelRaised(let level):
             if shard.isMain { shard.output.events.append(.featureLevelRaised(level)) }
             if !shard.startHistories.isRecorded { shard.startHistories.write() }
-            for peer in shard.peerNodes { shard.leaders.announceAll(to: peer) }
             shard.peers.haveChanged = true
-            if let metadata = shard.replicas[.topology] { _ = shard.membership.voters.scheduleIfResponsible(metadata) }
         case .queueDeleted(let record):
             shard.leaders.groupDeleted(record.group)
             shard.workers.groupDeleted(record.group)

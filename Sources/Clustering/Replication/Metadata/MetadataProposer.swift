@@ -9,8 +9,8 @@ protocol MetadataProposerHost: ShardContext {
     var isZonePending: Bool { get }
     var directories: DirectoryRegistry { get }
 
-    func blockingReason(to feature: ClusterFeature) -> String?
     func submit(_ batch: Proposal, to replica: Replica)
+    func submit(upgrade: Proposal, to replica: Replica)
 }
 
 /// Sends this node's metadata commands to the metadata's leader until they are applied or expire.
@@ -18,7 +18,7 @@ final class MetadataProposer {
     private unowned let shard: any MetadataProposerHost
     private var requests = TopologyRequests()
     /// The highest feature level that this node has proposed as the metadata leader in `proposalTerm`.
-    private var proposedLevel = FeatureLevel.first
+    private var proposedLevel = FeatureLevel.floor
     private var proposalTerm = Term.zero
     private var zoneDeadline: Instant?
 
@@ -31,11 +31,6 @@ final class MetadataProposer {
         let (id, encoded, isDue) = requests.add(
             command, node: shard.node, incarnation: shard.incarnation,
             deadline: shard.now + shard.configuration.topologyTimeout)
-        if let reason = command.feature.flatMap({ shard.blockingReason(to: $0) }) {
-            requests.applied(id.counter)
-            shard.output.topologyApplied.append(TopologyApplied(request: id, outcome: .invalid(reason), changes: []))
-            return id
-        }
         // Fail a malformed request at once: no leader would accept it, and it would hold up later ones.
         if encoded.withUnsafeBytes({ (try? TopologyRequest.validate($0)) == nil }) {
             requests.applied(id.counter)
@@ -54,27 +49,27 @@ final class MetadataProposer {
         for (request, outcome) in zip(appliedRequests, newer.answers(to: appliedRequests.map(\.command))) {
             shard.output.topologyApplied.append(TopologyApplied(request: request.id, outcome: outcome, changes: []))
         }
-        if !requests.isEmpty { forward(requests.encoded) }
+        resend()
         forwardDue()
     }
 
-    func leaderChanged(_ leader: NodeID?) {
-        guard leader != nil, !requests.isEmpty else { return }
-        forward(requests.encoded)
-    }
+    func leaderChanged(_ leader: NodeID?) { if leader != nil { resend() } }
 
-    func peerLinkUp(_ peer: NodeID) {
-        guard shard.topologyLeader == peer, !requests.isEmpty else { return }
-        forward(requests.encoded)
-    }
+    func peerLinkUp(_ peer: NodeID) { if shard.topologyLeader == peer { resend() } }
 
+    /// Sends the requests that were held back below the floor.
+    func reachedFloor() { if shard.topologyLeader != shard.node { resend() } }
+
+    private func resend() { if !requests.isEmpty { forward(requests.encoded) } }
+
+    /// No request may be applied below the floor. This node's log has the raise ahead of it, but another's may not.
     private func forward(_ commands: [Bytes]) {
         guard let replica = shard.replicas[.topology], let leader = replica.knownLeader else { return }
         if leader == shard.node {
             for request in commands {
                 shard.submit(Proposal(headers: request, bodies: Bytes(), commandCount: 1), to: replica)
             }
-        } else {
+        } else if shard.topology.hasReachedFloor {
             // Send each request as a separate message, because together they may not fit into an entry.
             for request in commands {
                 shard.peers.outboxes[leader]?.outbox.append(
@@ -111,23 +106,23 @@ final class MetadataProposer {
         shard.directories.checkAllDirectories()
     }
 
-    /// On the leader, raises the feature level to the highest that all nodes support. All of them must be connected,
-    /// because a node that is down may return with an older release.
+    /// On the leader, raises the feature level to the highest that all nodes support. A node that is down may return
+    /// with any release that the handshake admits, so it counts as being at the floor.
     func raiseFeatureLevelIfPossible() {
         var level = shard.configuration.featureLevel
         guard shard.topology.featureLevel < level, let replica = shard.replicas[.topology], replica.isServing else {
             return
         }
         for member in shard.clusterMembers where member != shard.node {
-            guard let peer = shard.peers[member], peer.isLinked, let peerLevel = peer.featureLevel else { return }
-            level = min(level, peerLevel)
+            let peer = shard.peers[member]
+            level = min(level, peer?.isLinked == true ? peer?.featureLevel ?? .floor : .floor)
         }
         let term = replica.raft.term
-        guard level > shard.topology.featureLevel,
-            proposalTerm < term || proposedLevel < level
-        else { return }
-        proposedLevel = level
-        proposalTerm = term
-        _ = propose(.raiseFeatureLevel(level))
+        guard level > shard.topology.featureLevel, proposalTerm < term || proposedLevel < level else { return }
+        (proposedLevel, proposalTerm) = (level, term)
+        // It needs no request ID, because it is idempotent and the next leader proposes it again.
+        var writer = ByteWriter()
+        TopologyRequest(id: .none, command: .raiseFeatureLevel(level)).encode(into: &writer)
+        shard.submit(upgrade: Proposal(headers: writer.take(), bodies: Bytes(), commandCount: 1), to: replica)
     }
 }

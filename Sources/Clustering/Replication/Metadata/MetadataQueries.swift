@@ -62,7 +62,7 @@ package final class MetadataQueries {
         shard.now = now
         let others = Set(
             shard.peerNodes.filter {
-                shard.states[$0] == .serving && supportsQueries($0) && reportedIndices[$0] != shard.topologyApplied
+                shard.states[$0] == .serving && reportedIndices[$0] != shard.topologyApplied
             })
         let query = MetadataQuery(
             index: shard.topologyApplied, laggingNodes: others, deadline: now + Self.followerTimeout)
@@ -96,17 +96,9 @@ package final class MetadataQueries {
         if leader == shard.node {
             shard.linearizableReads.begin(
                 shard.nextRequestID(), of: replica, for: .metadata(shard.node, requestID: number))
-        } else if supportsQueries(leader) {
-            sendRequest(number, through: .zero, of: leader)
         } else {
-            queries[number]?.index = shard.topologyApplied
+            sendRequest(number, through: .zero, of: leader)
         }
-    }
-
-    /// Whether a peer's release supports metadata queries, going by the cluster's feature level or the handshake.
-    private func supportsQueries(_ other: NodeID) -> Bool {
-        shard.topology.isEnabled(.metadataQueries)
-            || shard.peers[other]?.featureLevel ?? .first >= ClusterFeature.metadataQueries.level
     }
 
     /// Asks a node to reply once it has applied the metadata up to `index`. Zero asks the leader for its applied index.

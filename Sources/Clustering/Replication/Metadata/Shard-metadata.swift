@@ -27,6 +27,12 @@ extension Shard {
             + (older.isEmpty ? "has not been reachable yet" : "runs an older release")
     }
 
+    /// Whether the feature level is likely to rise soon, because no member is known to run an older release.
+    package var expectsFeatures: Bool {
+        topology.featureLevel < configuration.featureLevel
+            && clusterMembers.allSatisfy { peers[$0]?.featureLevel ?? .newest > topology.featureLevel }
+    }
+
     /// The same as `metadataVoters`, or nil if every node is meant to vote.
     package var chosenVoters: [NodeID]? {
         replicas[.topology]?.descriptor.hasPermanentLearners(in: .topology) ?? false ? metadataVoters : nil
@@ -36,12 +42,7 @@ extension Shard {
     package var admissionBlockingReason: String? {
         let count = clusterMembers.count
         guard count < TopologyLimit.nodes else { return "a cluster has at most \(TopologyLimit.nodes) nodes" }
-        // Postpone the join: a node that joined just before the feature level is raised would stay a voter forever.
-        if count >= 3, !topology.isEnabled(.largeClusters), blockingReason(to: .largeClusters) == nil {
-            return "all nodes must be connected once, so that the cluster can enable its features"
-        }
-        guard count >= GroupDescriptor.voterLimit else { return blockingReason(to: .membership) }
-        return blockingReason(to: .largeClusters).map { "for more than \(GroupDescriptor.voterLimit) nodes, \($0)" }
+        return topology.hasReachedFloor ? nil : "the node that was asked has not caught up with the cluster's metadata"
     }
 
     /// Whether the metadata log holds a change of the voters that this node has not applied.

@@ -97,9 +97,8 @@ package final class AbsenceDetector {
         }
         let silence = shard.now - max(state.lostAt, firstCheckAt ?? shard.now)
         // A silent node is disconnected even if it is only paused, so a closed link is no reason to delete its queues
-        // early. The exception is a cluster with older releases, where keeping them blocks clients and publishers.
-        let mayBePaused = state.isLinked || shard.topology.isEnabled(.fencedDeletions)
-        let limit = max(mayBePaused ? shard.configuration.sessionExpiry : .zero, shard.configuration.lossDelay)
+        // early.
+        let limit = max(shard.configuration.sessionExpiry, shard.configuration.lossDelay)
         let isLost = state.end != .open && !state.isLinked || silence >= limit
         let hasRedeclaredQueues = redeclaredQueues[peer]?.lostAt == state.lostAt && silence >= Takeover.delay
         guard isLost || hasRedeclaredQueues else { return watch(peer) }
@@ -141,9 +140,7 @@ package final class AbsenceDetector {
     }
 
     private func startProbe(about peer: NodeID) {
-        // Older releases cannot be asked whether they receive a node's heartbeats.
-        let others =
-            shard.topology.isEnabled(.absenceWitnesses) ? shard.peerNodes.filter { $0 != peer && shard.isUp($0) } : []
+        let others = shard.peerNodes.filter { $0 != peer && shard.isUp($0) }
         probes[peer] = Probe(askedAt: shard.now, open: Set(others), hasWitnesses: !others.isEmpty)
         for other in others {
             shard.peers.outboxes[other]?.outbox.append(.absenceRequest, group: .topology) {

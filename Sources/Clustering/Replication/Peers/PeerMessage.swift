@@ -32,31 +32,28 @@ package enum PeerMessageKind: UInt8, Sendable {
     /// The queues that the sender leads and the receiver has no replica of, in the format of `leadershipRequest`. An
     /// empty list asks the receiver to hand back the groups whose preferred leader is the sender.
     case leaderAnnouncement = 13
-    /// Requests the last index and term of each log; no content. Requires `ClusterFeature.returningStores` on the peer.
+    /// Requests the last index and term of each log; no content.
     case logEndsRequest = 14
     /// The response to `logEndsRequest`: a `LogEnd` for each durable group.
     case logEnds = 15
     /// A u64 query ID and a u64 metadata index. Zero requests the leader's applied index. Otherwise the receiver
-    /// responds once it has applied the index. Sent only to a node that knows `ClusterFeature.returningStores`.
+    /// responds once it has applied the index.
     case metadataRequest = 16
     /// The response to `metadataRequest`: the u64 query ID and a u64 index that the sender has applied.
     case metadataAnswer = 17
-    /// Asks whether the receiver gets a node's heartbeats: u16 node ID, u8 0. Sent only to a node that knows
-    /// `ClusterFeature.returningStores`.
+    /// Asks whether the receiver gets a node's heartbeats: u16 node ID, u8 0.
     case absenceRequest = 18
     /// The response to `absenceRequest`: the u16 node ID, and a u8 that is 1 if the sender gets its heartbeats.
     case absenceAnswer = 19
-    /// The nodes that are up and connected to the sender, a u16 each. Sent only to a node that knows
-    /// `ClusterFeature.partialPartitions`.
+    /// The nodes that are up and connected to the sender, a u16 each.
     case reachableNodes = 20
     /// The sender's list of each node's past starts (`StartHistoryMessage`), used to detect a restore from a backup.
-    /// Requires `ClusterFeature.storeHistories`.
     case storeHistories = 21
     /// A u64 sequence number that keeps messages on the worker shards' connections from overtaking those on the main
     /// connection; see `PeerLinkMarks`. Sent only to a node with the same number of workers.
     case mark = 22
     /// The u64 number of a worker that is opening its connection to the receiver. Sent over the main connection, to a
-    /// node that has the same number of workers and knows `ClusterFeature.largeClusters`.
+    /// node that has the same number of workers.
     case workerConnection = 23
 
     /// The kind of the `MachineService` that receives the message; nil if the shard handles it.

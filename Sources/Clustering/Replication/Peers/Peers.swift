@@ -14,7 +14,7 @@ struct Peers {
     /// The members of all groups that this shard has hosted since it started, apart from the metadata group.
     private(set) var groupMembers: Set<NodeID> = []
 
-    /// Whether the cluster has more nodes than a group can have voters, which needs `ClusterFeature.largeClusters`.
+    /// Whether the cluster has more nodes than a group can have voters.
     var isLargeCluster: Bool { nodes.count >= GroupDescriptor.voterLimit }
 
     subscript(node: NodeID) -> PeerState? {

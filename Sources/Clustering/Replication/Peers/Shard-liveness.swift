@@ -14,11 +14,6 @@ extension Shard {
 
     package var failureTimeout: Interval { configuration.failureTimeout }
 
-    /// Whether a peer is connected and its release supports a feature, so that it can be sent the feature's messages.
-    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool {
-        isLinked(peer) && peers[peer]?.featureLevel ?? .first >= feature.level
-    }
-
     /// The data connection to a peer is open. Its handshake has given its identity and feature level.
     package func peerLinkUp(_ identity: PeerIdentity, knowing level: FeatureLevel = .newest, now: Instant) {
         self.now = now

@@ -11,8 +11,6 @@ protocol EpochStarterHost: ShardContext {
     var rollbacks: RollbackDetector { get }
     var lossRecovery: LossRecovery { get }
     var states: NodeStates { get }
-
-    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
 }
 
 /// Starts the next epoch after `warren recover`; see the page "Lost disks". It runs on the main shard.
@@ -41,7 +39,7 @@ package final class EpochStarter {
     }
 
     func recordReport(_ report: StartHistoryMessage, from peer: NodeID) {
-        guard shard.trust.awaitsEpoch, shard.linkedPeer(peer, knows: .epochs) else { return }
+        guard shard.trust.awaitsEpoch, shard.isLinked(peer) else { return }
         seenNodes.insert(peer)
         if reports.updateValue(report, forKey: peer) == nil { lastReportAt = shard.now }
     }

@@ -6,12 +6,11 @@ import Topology
 /// The forced recovery that `warren recover` writes into the log of a stopped node.
 package enum ForcedRecovery: Sendable {
     case olderCopy
-    /// `startsEpoch` is false while a survivor may run a release without epochs.
-    case lost(Set<NodeID>, startsEpoch: Bool)
+    case lost(Set<NodeID>)
 
     /// Returns the records to append. If the metadata needs the recovery, the node then waits for a new epoch.
     package func records(for recovered: RecoveredDirectory) -> [LogRecord] {
-        guard case .lost(let nodes, let startsEpoch) = self else {
+        guard case .lost(let nodes) = self else {
             return recovered.groups.filter { $0.group == .topology }.map {
                 record(ReplicaMetadata(storedIn: $0), in: recovered)
             }
@@ -19,7 +18,7 @@ package enum ForcedRecovery: Sendable {
         return recovered.groups.compactMap { GroupLosses($0, directoryID: recovered.directoryID, lost: nodes) }
             .compactMap { losses in
                 guard let metadata = losses.metadata else { return nil }
-                guard startsEpoch && losses.group == .topology else {
+                guard losses.group == .topology else {
                     return .configuration(group: losses.group, metadata.encoded())
                 }
                 return record(metadata, in: recovered)

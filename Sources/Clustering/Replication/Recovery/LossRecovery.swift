@@ -9,7 +9,6 @@ protocol LossRecoveryHost: ShardContext {
     var lifecycle: ReplicaLifecycle { get }
     var planted: BugSwitch<ShardBug> { get }
 
-    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
     func registeredDirectory(of node: NodeID) -> StoreID?
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
@@ -206,10 +205,6 @@ package final class LossRecovery {
     private func unheardSurvivors(of replica: Replica) -> [NodeID] {
         possibleHolders(of: replica).filter { peer in
             guard peer != shard.node, !(replica.hasLostMembers && isLost(peer, for: replica)) else { return false }
-            // An older release cannot report where its logs end, so it only has to be connected.
-            if let level = shard.peers[peer]?.featureLevel, level < ClusterFeature.returningStores.level {
-                return !(shard.peers[peer]?.isLinked ?? false)
-            }
             return logEnds[peer] == nil
         }.sorted()
     }
@@ -218,7 +213,7 @@ package final class LossRecovery {
 
     /// Asks the connected peers where their logs end, unless that has just been done.
     func askForLogEnds() {
-        for peer in shard.peerNodes where shard.linkedPeer(peer, knows: .returningStores) {
+        for peer in shard.peerNodes where shard.isLinked(peer) {
             guard askedAt[peer].map({ shard.now - $0 >= Self.reportInterval }) ?? true else { continue }
             askedAt[peer] = shard.now
             if shard.isMain {

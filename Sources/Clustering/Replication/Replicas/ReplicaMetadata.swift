@@ -13,14 +13,12 @@ package import Primitives
 /// valid. A later one is valid if the log has an entry with its index and term.
 ///
 /// Layout, little-endian. Each version appends to the previous one:
-/// - Version 1: u8 version, u64 `unverified.transferredThrough`.
-/// - Version 2: a varint count of configurations, each with u64 index, u64 term and length-prefixed descriptor. Then a
-///   u8 flag and, if it is 1, the installation: u64 snapshot index, u64 configuration index and descriptor.
-/// - Version 3: u64 `unverified.lostThrough`. For earlier versions, it is taken to equal
-///   `unverified.transferredThrough`.
+/// - Version 3: u8 version, u64 `unverified.transferredThrough`, and a varint count of configurations, each with u64
+///   index, u64 term and length-prefixed descriptor. Then a u8 flag and, if it is 1, the installation: u64 snapshot
+///   index, u64 configuration index and descriptor. Last, u64 `unverified.lostThrough`.
 /// - Version 4, written if there are `losses`: a u8 count, then for each u16 node, u64 high and u64 low half of the
 ///   directory ID, and u8 role.
-/// - Version 5, written for the metadata group once all nodes support it: `startHistories`. `losses` may be empty.
+/// - Version 5, written for the metadata group: `startHistories`. `losses` may be empty.
 /// - Version 6, written for the metadata group from its first forced recovery on: u8 `awaitsEpoch`, then `epoch`.
 package struct ReplicaMetadata: Hashable, Sendable {
     /// The members that a configuration entry sets.
@@ -96,8 +94,7 @@ package struct ReplicaMetadata: Hashable, Sendable {
 extension ReplicaMetadata {
     /// The first layout version that has each field.
     private enum Version {
-        static let withConfigurations: UInt8 = 2
-        static let withLostRange: UInt8 = 3
+        static let oldest: UInt8 = 3
         static let withLosses: UInt8 = 4
         static let withStartHistories: UInt8 = 5
         static let withEpoch: UInt8 = 6
@@ -108,7 +105,7 @@ extension ReplicaMetadata {
     private var lowestVersion: UInt8 {
         if awaitsEpoch || !epoch.isFirst { return Version.withEpoch }
         if startHistories != nil { return Version.withStartHistories }
-        return losses.isEmpty ? Version.withLostRange : Version.withLosses
+        return losses.isEmpty ? Version.oldest : Version.withLosses
     }
 
     package func encoded() -> Bytes {
@@ -148,11 +145,10 @@ extension ReplicaMetadata {
         self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             let version = try reader.read(UInt8.self)
-            guard (1...Version.newest).contains(version) else { throw .invalid("replica note version") }
+            guard (Version.oldest...Version.newest).contains(version) else { throw .invalid("replica note version") }
             var metadata = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(try reader.read())))
-            if version >= Version.withConfigurations { try metadata.decodeMembers(&reader) }
-            metadata.unverified.lostThrough =
-                version >= Version.withLostRange ? LogIndex(try reader.read()) : metadata.unverified.transferredThrough
+            try metadata.decodeMembers(&reader)
+            metadata.unverified.lostThrough = LogIndex(try reader.read())
             if version >= Version.withLosses { try metadata.decodeLosses(&reader) }
             if version == Version.withLosses && metadata.losses.isEmpty { throw .invalid("loss count") }
             if version >= Version.withStartHistories { metadata.startHistories = try StartHistories(decoding: &reader) }

@@ -207,6 +207,7 @@ extension ReplicationNode {
             secrets: configuration.secrets)
         link.bindPort = configuration.bindPort
         link.features = configuration.shard.featureLevel.bits
+        link.requiredFeatures = FeatureLevel.floor.bits
         link.hasPrivateDescriptors = configuration.ownsProcess
         link.positionAtStartup = shard.startHistories.positionAtStartup
         link.liveness = configuration.liveness

@@ -80,7 +80,7 @@ extension ShardEvent {
                 metadata: ["ms": "\(time.nanoseconds / 1_000_000)"])
         case .featureLevelRaised(let level):
             let names = ClusterFeature.allCases.filter { $0.level == level }.map(\.rawValue).joined(separator: ", ")
-            logger.notice("all nodes now support these features: \(names)")
+            if !names.isEmpty { logger.notice("all nodes now support these features: \(names)") }
         case .membersChanged(let group, let index):
             let (leader, term) = shard.leader(of: group)
             let level: Logger.Level = leader == shard.node ? .info : .debug

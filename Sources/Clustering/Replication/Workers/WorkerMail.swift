@@ -46,7 +46,7 @@ enum WorkerInput: Sendable {
     case peerDistrusted(NodeID)
     case handOver
     case revive
-    case clock(NodeID, WallTime?, sequence: UInt64)
+    case clock(NodeID, WallTime, sequence: UInt64)
     case digestsDiffer(NodeID)
     /// A message that arrived on the main connection, and has passed the main shard's checks of its sender.
     case message(PeerMessageKind, Bytes, group: GroupID, from: NodeID)

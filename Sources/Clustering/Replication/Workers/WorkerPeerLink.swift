@@ -49,7 +49,7 @@ struct WorkerPeerLink {
     init(number: UInt64, route: PeerRoute?) {
         self.number = number
         self.route = route
-        isDormant = route?.opensOnUse ?? false
+        isDormant = route != nil
     }
 
     /// Whether a payload only announces leaders. All nodes get announcements, so they do not open a dormant connection.

@@ -56,8 +56,7 @@ package final class WorkerShard {
     private func handle(_ input: WorkerInput, now: Instant) {
         switch input {
         case .peerLink(let peer, let number, let route):
-            let opened = route?.opensOnUse == true ? nil : route
-            if opened != nil || peerLinks[peer]?.route != nil { changedRoutes.append((peer, opened)) }
+            if peerLinks[peer]?.route != nil { changedRoutes.append((peer, nil)) }
             connectedMemberCount = nil
             peerLinks[peer] = number.map { WorkerPeerLink(number: $0, route: route) }
             _ = shard.peers.outboxes[peer]?.outbox.take()

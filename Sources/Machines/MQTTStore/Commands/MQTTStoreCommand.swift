@@ -75,7 +75,7 @@ package enum MQTTStoreCommand: Hashable, Sendable {
     /// Ends a session, unless it has a connection with a higher stamp. The stamp is nil for an operator's request.
     case discard(clientID: Bytes, stamp: UInt64?)
     case clearRetained(filter: Bytes)
-    /// One step of `clearRetained`; needs the feature `mqttStore2`. It is repeated while its outcome is `removedPart`.
+    /// One step of `clearRetained`. It is repeated while its outcome is `removedPart`.
     ///
     /// - Parameter below: nil at first, and then the `rest` of the previous outcome.
     case clearRetainedPart(filter: Bytes, below: UInt64?)
@@ -86,7 +86,7 @@ package enum MQTTStoreCommand: Hashable, Sendable {
     case nodeRestarted(NodeID, Incarnation)
     /// From the leader: a new copy of a message, so that the log entry with the old copy can be freed.
     case relocate(id: UInt64, MQTTMessage)
-    /// From the leader, with the feature `mqttStore2`: later commands follow these rules.
+    /// From the leader: later commands follow these rules.
     case upgrade(MQTTStoreRules)
     /// From the leader, with the feature `mqttStore3`: a replica has a disk alarm, so abandoned sessions end.
     case diskAlarm

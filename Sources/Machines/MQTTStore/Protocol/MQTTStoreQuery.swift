@@ -5,7 +5,7 @@ package import Primitives
 package enum MQTTStoreQuery: Hashable, Sendable {
     /// Whether the client has a session, or has left a will that has not been forwarded.
     case hasSession(clientID: Bytes)
-    /// Whether a will of the client has been published and not yet forwarded. It needs `ClusterFeature.mqttStore2`.
+    /// Whether a will of the client has been published and not yet forwarded.
     case hasPendingWill(clientID: Bytes)
     /// The retained messages that match each of the filters. Without filters, all of them.
     case retained([Bytes])

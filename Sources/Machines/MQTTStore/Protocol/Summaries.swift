@@ -94,7 +94,6 @@ package struct MQTTStoreSummary: Hashable, Sendable {
 package struct SessionSelection: Hashable, Sendable {
     package enum Order: UInt8, Sendable {
         case clientID, mostMessages
-        /// Needs the feature `mqttStore2`.
         case mostBytes
     }
 

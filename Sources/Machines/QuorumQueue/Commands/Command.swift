@@ -96,19 +96,18 @@ public enum Command: Hashable, Sendable {
     case peek(skipped: UInt32, count: UInt32)
     /// Freezes the queue ahead of its deletion if the conditions, such as if-empty, hold. It then accepts nothing more.
     case seal(SealConditions)
-    /// A stream command from a client session. Requires the feature `streams` on all nodes.
+    /// A stream command from a client session.
     case stream(EmbeddedStreamCommand)
-    /// A shovel or federation link starts or restarts publishing in this session. Requires the feature `links`.
+    /// A shovel or federation link starts or restarts publishing in this session.
     case link(LinkRound)
     /// Grants AMQP 1.0 link credit up to the delivery number `limit`. With `drains`, the consumer is served at once and
-    /// gives up its remaining credit. `credit`, `annotate` and `postpone` require the feature `amqp_1_0`.
+    /// gives up its remaining credit.
     case credit(consumer: UInt32, limit: UInt64, drains: Bool)
     /// Adds annotations to messages that the consumer holds. Later deliveries include them.
     case annotate(consumer: UInt32, ClosedRange<UInt64>, [Annotation])
     /// Requeues messages and delays their redelivery until the given time, overriding the queue's retry delay.
     case postpone(consumer: UInt32, ClosedRange<UInt64>, ReturnReason, until: WallTime)
-    /// The consumer that forwards dead letters reports those that it cannot publish at present. `blocked` and `reread`
-    /// require the feature `queue_rules_6`.
+    /// The consumer that forwards dead letters reports those that it cannot publish at present.
     indirect case blocked(consumer: UInt32, BlockedDeadLetters)
     /// Resends unsettled dead letters to the internal consumer that publishes them to the dead-letter exchange. The
     /// copies arrive like `basic.get` deliveries, and need no acknowledgement.
@@ -123,7 +122,7 @@ public enum Command: Hashable, Sendable {
     case pause(until: WallTime)
     /// An operator's `get`, which ignores the queue's pause, its delivery limits and the concurrency limit of groups.
     case take
-    /// Deletes, moves or releases selected messages. `edit` and `cancelJob` require the feature `single_messages`.
+    /// Deletes, moves or releases selected messages.
     indirect case edit(MessageEdit)
     /// Removes the message that has this key and waits for its first delivery.
     case cancelJob(JobKey)

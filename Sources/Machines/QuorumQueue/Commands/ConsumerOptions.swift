@@ -16,9 +16,9 @@ public struct ConsumerOptions: Hashable, Sendable {
     /// queue has one at a time, and does not include it in its consumer count.
     public var takesDeadLetters: Bool
     /// The ID of the shovel or federation link that consumes; 0 for other consumers. Such a consumer replaces earlier
-    /// ones with the same ID, and is told its messages' log positions. Requires the feature `links` on all nodes.
+    /// ones with the same ID, and is told its messages' log positions.
     public var link: UInt64 = 0
-    /// Whether AMQP 1.0 link credit limits the deliveries to the consumer. Requires the feature `amqp_1_0`.
+    /// Whether AMQP 1.0 link credit limits the deliveries to the consumer.
     public var usesCredit = false
 
     public init(

@@ -1,6 +1,6 @@
 import Primitives
 
-/// An operator's action on selected messages. Requires the feature `single_messages`.
+/// An operator's action on selected messages.
 public struct MessageEdit: Hashable, Sendable {
     /// A move has three steps: `beginMove` in the source queue, a publish to the destination, and `endMove`. Below
     /// feature level 13, moves are not numbered and use `reserve`, `release` and `finishMove` instead.

@@ -19,11 +19,11 @@ public struct PublishOptions: Hashable, Sendable {
     /// Messages of higher priority are delivered first; nil if the publisher set no priority.
     public var priority: UInt8?
     /// Whether a full `drop-head` queue must reject the message instead of dropping an older one. Only for messages
-    /// with a publishing ID or a job header. Requires the feature `fitting_insertions`.
+    /// with a publishing ID or a job header.
     public var mustFit = false
     /// Whether the message belongs to the session's last ``TransactionPart``.
     public var isInTransaction = false
-    /// The ID of the message's ``MessageGroup``; 0 for a queue without groups. Requires the feature `work_queues`.
+    /// The ID of the message's ``MessageGroup``; 0 for a queue without groups.
     public var group: UInt32 = 0
     /// The message's time to live, in milliseconds.
     public var expiration: UInt64?
@@ -58,7 +58,7 @@ public struct PublishOptions: Hashable, Sendable {
         }
     }
     /// Whether the message comes from a shovel or federation link. `publishingID` then holds the link's ID and a
-    /// fingerprint for deduplication. Requires the feature `links` on all nodes.
+    /// fingerprint for deduplication.
     @inlinable public var isLinked: Bool { headAndFlagBits & PublishOptions.fromLinkBit != 0 }
     /// Whether the shovel or federation link may have sent this message before.
     @inlinable public var mayRepeat: Bool { isLinked && headAndFlagBits & PublishOptions.repeatOrAdmitBit != 0 }

@@ -8,8 +8,7 @@ public enum MessageGroup {
 
     /// Returns the group of a key. It is never 0, which marks a message of a queue without groups.
     ///
-    /// - Parameter isWide: whether to choose among the IDs above `keyless`, which requires the feature `queue_rules_7`,
-    ///   or among the 2²⁰ below it.
+    /// - Parameter isWide: whether to choose among the IDs above `keyless`, or among the 2²⁰ below it.
     @inlinable public static func id(ofHash hash: UInt64, isWide: Bool) -> UInt32 {
         let mixed = (hash ^ (hash >> 32)) &* 0x9e37_79b9_7f4a_7c15
         guard isWide else { return UInt32(truncatingIfNeeded: mixed >> 44) + 1 }

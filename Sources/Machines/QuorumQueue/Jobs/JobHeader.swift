@@ -22,7 +22,7 @@ public struct JobKey: Hashable, Comparable, Sendable {
 }
 
 /// A published message's job key, and the action to take if the queue already has that key. Each message carries its
-/// action, so that a policy change cannot turn a cancellation into a job. Requires the feature `single_messages`.
+/// action, so that a policy change cannot turn a cancellation into a job.
 public struct JobHeader: Hashable, Sendable {
     /// The raw value is part of the log format.
     public enum Action: UInt8, Hashable, Sendable {
@@ -37,7 +37,7 @@ public struct JobHeader: Hashable, Sendable {
         /// The key is a receipt that deduplicates a move without a number.
         case receipt = 4
         /// A moved message, deduplicated by its `PublishingID`. It is assigned its key, unless that is in use or
-        /// `absent`. This action and the next require the feature `queue_rules_7`.
+        /// `absent`.
         case move = 5
         /// Like `drop`, but a stored message is not assigned the key.
         case dropWithoutTaking = 6

@@ -86,7 +86,7 @@ extension QueueMachine {
     }
 
     private mutating func storeWithReceipt(_ publish: JobPublish, into effects: inout [QueueEffect]) -> Bool {
-        guard publishers.receipts[publish.job.key] == nil || planted(.ignoresReceipts) else { return true }
+        guard publishers.receipts[publish.job.key] == nil else { return true }
         guard store(publish, into: &effects) else { return false }
         let until = time.milliseconds + JobPublish.receiptLifetime
         let record = JobIndex.Record(position: publish.position, key: publish.job.key, until: until, isWaiting: false)

@@ -35,7 +35,7 @@ package enum StreamCommand: Hashable, Sendable {
     case restore(offset: UInt64)
     /// Raises the highest publishing ID of a reference to the one in a backup.
     case restoreSequence(reference: String, id: UInt64)
-    /// Lets readers skip records that no replica has. Requires the feature `lostStreamRanges`.
+    /// Lets readers skip records that no replica has.
     case giveUp(Range<UInt64>)
     case copy(StreamCopyCommand)
 

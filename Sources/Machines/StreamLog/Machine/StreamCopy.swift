@@ -52,7 +52,7 @@ package struct StreamCopy: Sendable {
     }
 }
 
-/// A step of a `StreamCopy`. Its records arrive as `RestoredChunk`s. All steps need the feature `streamCopies`.
+/// A step of a `StreamCopy`. Its records arrive as `RestoredChunk`s.
 package enum StreamCopyCommand: Hashable, Sendable {
     /// Starts a copy if the stream is empty and has none, and says whether the source may still get records.
     case begin(isOpen: Bool)

@@ -116,8 +116,7 @@ extension StreamReply {
         case 6:
             let leader = try reader.read(UInt16.self)
             self = .unavailable(leader: leader == 0 ? nil : NodeID(leader))
-        // Release 0.2.0 sends 8 for records that it may have trimmed.
-        case 7, 8: self = .missing(until: try reader.readOffset())
+        case 7: self = .missing(until: try reader.readOffset())
         case 16: self = .checkpoint(try StreamCheckpoint(decoding: &reader))
         default: throw .invalid("stream reply")
         }

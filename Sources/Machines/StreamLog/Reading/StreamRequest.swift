@@ -45,7 +45,6 @@ package enum StreamRequest: Hashable, Sendable {
     case storedOffset(name: String)
     case sequence(reference: String)
     case tracking
-    /// Needs the feature `streamCopies`.
     case checkpoint(withNames: Bool)
 
     /// How long a replica holds a request that it cannot answer yet. This bounds the cost of abandoned requests.

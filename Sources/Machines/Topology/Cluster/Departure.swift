@@ -15,24 +15,24 @@ package enum Departure {
 extension Topology {
     package func isDeparting(_ node: NodeID, at time: WallTime) -> Bool { box.state.isDeparting(node, at: time) }
 
-    /// The command that begins or renews a departure; nil if no renewal is due, or without the feature `zones`.
+    /// The command that begins or renews a departure; nil if no renewal is due.
     package func departure(of node: NodeID, at time: WallTime) -> TopologyCommand? {
         let end = time.milliseconds + Departure.durationMilliseconds
         let isRecent = isDeparting(node, at: WallTime(milliseconds: end - Departure.renewalMilliseconds))
-        guard isEnabled(.zones), !isRecent else { return nil }
+        guard !isRecent else { return nil }
         return .setParameter(name: Departure.parameter(of: node), .int(Int64(clamping: end)))
     }
 }
 
 extension TopologyState {
     func isDeparting(_ node: NodeID, at time: WallTime) -> Bool {
-        guard featureLevel >= ClusterFeature.zones.level,
+        guard rules.hasZones,
             case .int(let end)? = parameters[Bytes(Departure.parameter(of: node))]?.value
         else { return false }
         return time.milliseconds < UInt64(clamping: end)
     }
 
     mutating func endDeparture(of node: NodeID) {
-        if featureLevel >= ClusterFeature.zones.level { parameters[Bytes(Departure.parameter(of: node))] = nil }
+        if rules.hasZones { parameters[Bytes(Departure.parameter(of: node))] = nil }
     }
 }

@@ -11,9 +11,8 @@ extension Topology {
 }
 
 extension TopologyState {
-    /// A cluster at the first level is new, and its nodes have not all connected yet.
     var hasLegacyDefaults: Bool {
-        guard featureLevel >= ClusterFeature.untypedQueueDefaults.level else { return featureLevel > .first }
+        guard rules.hasClassicDefaults else { return !rules.isFirst }
         return parameters[Bytes(Topology.legacyDefaultsParameter)] != nil
     }
 

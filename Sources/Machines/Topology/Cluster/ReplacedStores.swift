@@ -73,7 +73,7 @@ extension TopologyState {
 
     /// Records that `new` replaced `old`, and which queues still depend on `old`.
     mutating func recordReplacement(of old: StoreID, by new: StoreID, at node: NodeID) {
-        guard featureLevel >= ClusterFeature.returningStores.level else { return }
+        guard rules.tracksReplacedDirectories else { return }
         replaced[new] = nil
         if new.isAwaited {
             // An operator declared all of the node's data permanently lost.

@@ -75,6 +75,6 @@ extension TopologyState {
             let zone = try reader.readText()
             guard !zone.isEmpty, zones.updateValue(zone, forKey: node) == nil else { throw .invalid("zone") }
         }
-        guard featureLevel >= ClusterFeature.zones.level else { throw .invalid("zones") }
+        guard rules.hasZones else { throw .invalid("zones") }
     }
 }

@@ -14,7 +14,7 @@ package enum TopologyLimit {
     static let depth = 8
     /// Nodes in one encoded list, such as the members of a queue.
     static let members = 31
-    /// Nodes in a cluster. Until `ClusterFeature.largeClusters` all of them vote, so `replicas` is the limit.
+    /// Nodes in a cluster.
     package static let nodes = 31
     /// Members of one queue, which are the voters of its Raft group.
     package static let replicas = 7

@@ -13,15 +13,11 @@ package import Primitives
 //   directories that may rejoin (ID, list of u64 queue IDs).
 // - Zones (u16 node, name), and `Spools` (hinted handoff for node-local queues).
 
-/// The parts that each version of the snapshot has. This release writes the versions 4 and 6 to 11.
+/// The parts that each version of the snapshot has. The versions are 4 and 6 to 11.
 private struct SnapshotFormat {
     let version: UInt8
 
-    var hasDataDirectories: Bool { version >= 2 }
-    var hasPolicies: Bool { version >= 3 }
-    var hasParameters: Bool { version >= 4 }
-    var hasLimitsAndTopicPermissions: Bool { version >= 4 }
-    var hasMemberships: Bool { version >= 5 }
+    var hasMemberships: Bool { version >= 6 }
     var hasFeatureLevel: Bool { version >= 6 }
     var hasRequestsAndReplacedDirectories: Bool { version >= 7 }
     var hasQueueFlags: Bool { version >= 8 }
@@ -51,17 +47,9 @@ extension Topology {
 
 extension TopologyState {
     func encode(into writer: inout ByteWriter) {
-        // Write the version that matches the feature level, so that nodes of an older release can read the snapshot.
+        // A snapshot that is taken during a replay must leave the later entries their old rules.
         let version: UInt8 =
-            if !spools.isEmpty {
-                spools.hasSharedChunks ? 11 : 10
-            } else if featureLevel >= ClusterFeature.queueTypes.level {
-                zones.isEmpty ? 8 : 9
-            } else if featureLevel >= ClusterFeature.singleRequests.level {
-                7
-            } else {
-                featureLevel > .first ? 6 : 4
-            }
+            spools.isEmpty ? (zones.isEmpty ? rules.snapshotVersion : 9) : spools.hasSharedChunks ? 11 : 10
         let format = SnapshotFormat(version: version)
         writer.write(version)
         if format.hasFeatureLevel { writer.write(featureLevel.rawValue) }
@@ -151,13 +139,13 @@ extension TopologyState {
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let version = try reader.read(UInt8.self)
-        guard (1...TopologyState.version).contains(version) else { throw .invalid("snapshot version") }
+        guard version == 4 || (6...TopologyState.version).contains(version) else { throw .invalid("snapshot version") }
         let format = SnapshotFormat(version: version)
         if format.hasFeatureLevel {
-            guard let level = FeatureLevel(try reader.read()), level > .first else { throw .invalid("feature level") }
+            guard let level = FeatureLevel(try reader.read()), !TopologyRules(level).isFirst else {
+                throw .invalid("feature level")
+            }
             featureLevel = level
-        } else if format.hasMemberships {
-            featureLevel = ClusterFeature.membership.level
         }
         lastApplied = LogIndex(try reader.read())
         lastID = try reader.read()
@@ -169,7 +157,7 @@ extension TopologyState {
         }
         isBootstrapped = try reader.readFlag()
         for _ in 0..<(try reader.readCount(limit: .max)) { try decodeHost(&reader, format) }
-        for _ in 0..<(try reader.readCount(limit: .max)) { try decodeUser(&reader, format) }
+        for _ in 0..<(try reader.readCount(limit: .max)) { try decodeUser(&reader) }
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let node = try NodeRecord(decoding: &reader)
             nodes[node.id] = node
@@ -179,12 +167,7 @@ extension TopologyState {
             incarnations[node] = Incarnation(try reader.read())
             _ = try reader.readFlag()
         }
-        guard format.hasDataDirectories else {
-            dataDirectories = nodes.mapValues { [DirectoryRecord(directoryID: $0.directoryID, since: 0)] }
-            return
-        }
         for _ in 0..<(try reader.readCount(limit: .max)) { try decodeDirectories(&reader) }
-        guard format.hasParameters else { return }
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let name = try reader.readText()
             parameters[Bytes(name)] = GlobalParameter(name: name, value: try reader.readValue())
@@ -251,14 +234,12 @@ extension TopologyState {
             }
             host.add(binding, key: binding.key)
         }
-        if format.hasPolicies {
-            for _ in 0..<(try reader.readCount(limit: .max)) { host.policies.put(try PolicyRecord(decoding: &reader)) }
-        }
-        if format.hasLimitsAndTopicPermissions { host.limits = try UsageLimits(decoding: &reader) }
+        for _ in 0..<(try reader.readCount(limit: .max)) { host.policies.put(try PolicyRecord(decoding: &reader)) }
+        host.limits = try UsageLimits(decoding: &reader)
         hosts[Bytes(record.name)] = host
     }
 
-    private mutating func decodeUser(_ reader: inout ByteReader, _ format: SnapshotFormat) throws(DecodingFailure) {
+    private mutating func decodeUser(_ reader: inout ByteReader) throws(DecodingFailure) {
         var user = User(record: try UserRecord(decoding: &reader))
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let vhost = try reader.readText()
@@ -266,15 +247,13 @@ extension TopologyState {
             user.permissions[Bytes(vhost)] = Permissions(
                 user: user.record.name, vhost: vhost, configure: patterns.0, write: patterns.1, read: patterns.2)
         }
-        if format.hasLimitsAndTopicPermissions {
-            for _ in 0..<(try reader.readCount(limit: .max)) {
-                let vhost = try reader.readText()
-                let (exchange, write, read) = try reader.readPatterns()
-                user.topics[ExchangeKey(vhost: vhost, exchange: exchange)] = TopicPermissions(
-                    user: user.record.name, vhost: vhost, exchange: exchange, write: write, read: read)
-            }
-            user.limits = try UsageLimits(decoding: &reader)
+        for _ in 0..<(try reader.readCount(limit: .max)) {
+            let vhost = try reader.readText()
+            let (exchange, write, read) = try reader.readPatterns()
+            user.topics[ExchangeKey(vhost: vhost, exchange: exchange)] = TopicPermissions(
+                user: user.record.name, vhost: vhost, exchange: exchange, write: write, read: read)
         }
+        user.limits = try UsageLimits(decoding: &reader)
         users[Bytes(user.record.name)] = user
     }
 }

@@ -68,7 +68,7 @@ extension TopologyState {
     /// Records a request that is about to be applied.
     /// - Returns: false for a duplicate, or for a request from an earlier incarnation of the node.
     mutating func begin(_ id: TopologyRequestID) -> Bool {
-        guard featureLevel >= ClusterFeature.singleRequests.level, id != .none else { return true }
+        guard rules.deduplicatesRequests, id != .none else { return true }
         if let knownIncarnation = requests[id.node]?.incarnation, knownIncarnation >= id.incarnation {
             guard knownIncarnation == id.incarnation else { return false }
         } else {

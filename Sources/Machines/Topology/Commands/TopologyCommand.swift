@@ -1,8 +1,7 @@
 package import Primitives
 
-/// A change of the cluster's metadata. A proposer that gets no answer retries the same request, which takes effect once
-/// (`ClusterFeature.singleRequests`). Before that feature is enabled, or while it is being enabled, a request may be
-/// applied twice, so every command is idempotent. The proposer checks permissions and reserved names.
+/// A change of the cluster's metadata. A proposer that gets no answer retries the same request, which takes effect
+/// once. The proposer checks permissions and reserved names.
 package enum TopologyCommand: Hashable, Sendable {
     /// Creates the first virtual host, user and permissions of a new cluster. It takes effect only once per cluster, so
     /// that a deleted default user stays deleted.

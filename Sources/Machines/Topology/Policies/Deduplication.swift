@@ -12,7 +12,7 @@ package struct Deduplication: Sendable {
     /// The settings that have no effect, each with the reason.
     package private(set) var ignored: [String] = []
 
-    fileprivate init(isSupported: Bool, _ setting: (DeduplicationKey) -> TopologyValue?) {
+    fileprivate init(_ setting: (DeduplicationKey) -> TopologyValue?) {
         for key in DeduplicationKey.allCases {
             guard let value = setting(key) else { continue }
             switch (key, key.normalized(value)) {
@@ -28,7 +28,6 @@ package struct Deduplication: Sendable {
                 deactivate(because: "\(key.rawValue) is invalid (\(key.problem(value) ?? ""))")
             }
         }
-        if isActive && !isSupported { deactivate(because: "some nodes have not been upgraded") }
         if setting(.enabled) == nil && setting(.action) != nil {
             deactivate(because: "message-deduplication is not set")
         }
@@ -45,7 +44,7 @@ extension Topology {
     package func deduplication(of queue: QueueRecord) -> Deduplication {
         let record = policy(.user, of: queue)
         let isStream = queue.type == .stream
-        return Deduplication(isSupported: isEnabled(.singleMessages)) { key in
+        return Deduplication { key in
             isStream ? nil : record?.value(of: key) ?? queue.arguments[key.argument]
         }
     }

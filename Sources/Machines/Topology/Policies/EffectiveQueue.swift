@@ -31,7 +31,7 @@ extension Topology {
         let knownSettings = policy.fields.filter { PolicySetting.named($0.name) != nil }
         // For duplicate names, the first value wins.
         return TopologyArguments(queueArguments + knownSettings.map { ($0.name, $0.value) }).replacingWorkQueueKeys {
-            guard !isStream, isEnabled(.workQueues) else { return nil }
+            guard !isStream else { return nil }
             return WorkQueueSettings(queue.arguments, prefix: "x-").merging(userPolicy).merging(operatorPolicy)
         }
     }
@@ -64,9 +64,7 @@ extension Topology {
 
     package func policy(_ kind: PolicyKind, of queue: QueueRecord) -> PolicyRecord? {
         guard let table = policies(queue.vhost), !table.isEmpty else { return nil }
-        return table.policy(
-            kind, of: queue, includesClassic: isEnabled(.untypedQueuePolicies),
-            prefersClassic: hasClassicDefaults(queue))
+        return table.policy(kind, of: queue, prefersClassic: hasClassicDefaults(queue))
     }
 
     /// If a queue with classic defaults matches a policy for each type, returns both.
@@ -74,7 +72,7 @@ extension Topology {
         applied: PolicyRecord, ignored: PolicyRecord
     )? {
         guard hasClassicDefaults(queue), let applied = policy(kind, of: queue),
-            let other = policies(queue.vhost)?.policy(kind, of: queue, includesClassic: true, prefersClassic: false),
+            let other = policies(queue.vhost)?.policy(kind, of: queue, prefersClassic: false),
             other.name != applied.name
         else { return nil }
         return (applied, other)

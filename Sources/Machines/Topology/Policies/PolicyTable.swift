@@ -44,19 +44,17 @@ struct PolicyTable: Sendable {
     }
 
     /// The one policy of its kind that applies to a queue.
+    /// A quorum queue that was declared without a type also takes policies for classic queues, since it would be one in
+    /// RabbitMQ.
     ///
-    /// - Parameters:
-    ///   - includesClassic: a quorum queue that was declared without a type also takes policies for classic queues,
-    ///     since it would be one in RabbitMQ.
-    ///   - prefersClassic: if such a queue matches one policy for each type, it takes the one for classic queues.
-    func policy(_ kind: PolicyKind, of queue: QueueRecord, includesClassic: Bool, prefersClassic: Bool) -> PolicyRecord?
-    {
+    /// - Parameter prefersClassic: if such a queue matches one policy for each type, it takes that for classic queues.
+    func policy(_ kind: PolicyKind, of queue: QueueRecord, prefersClassic: Bool) -> PolicyRecord? {
         guard !queue.isHistory, queue.isRoutable else { return nil }
         func first(_ isTargeted: (PolicyRecord) -> Bool) -> PolicyRecord? {
             rows.first { $0.record.kind == kind && isTargeted($0.record) && $0.pattern.matches(queue.name) }?.record
         }
         let type = queue.type
-        guard includesClassic, type == .quorum, queue.declaredType == nil else { return first(type.isTargeted) }
+        guard type == .quorum, queue.declaredType == nil else { return first(type.isTargeted) }
         let topPolicy = first(\.appliesToUntypedQueues)
         let preferredType: QueueType = prefersClassic ? .classic : .quorum
         guard let topPolicy, !preferredType.isTargeted(by: topPolicy),

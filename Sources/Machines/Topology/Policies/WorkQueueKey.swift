@@ -65,16 +65,6 @@ package enum WorkQueueKey: String, Sendable, CaseIterable {
 }
 
 extension PolicyRecord {
-    /// The feature that the policy's keys need; nil if every release knows them.
-    package var feature: ClusterFeature? {
-        for field in definition.fields {
-            guard let key = DeduplicationKey(policyKey: field.name) else { continue }
-            // Allow `false` without the feature, so that operators can opt out before an upgrade enables deduplication.
-            if key.normalized(field.value) != .bool(false) { return .singleMessages }
-        }
-        return definition.fields.contains { WorkQueueKey(rawValue: $0.name) != nil } ? .workQueues : nil
-    }
-
     /// Why this policy cannot have a work-queue or deduplication setting; nil if it can, and for other settings.
     func workQueueProblem(_ name: String, _ value: TopologyValue) -> String? {
         guard let key = WorkQueueKey(rawValue: name) else { return deduplicationProblem(name, value) }

@@ -102,7 +102,7 @@ extension Topology {
 
 extension TopologyState {
     mutating func deleteLinks(of vhost: String, _ changes: inout [TopologyChange]) {
-        guard featureLevel >= ClusterFeature.links.level else { return }
+        guard rules.hasLinks else { return }
         let links = parameters.values.compactMap { LinkParameter($0) }.filter { $0.vhost.hasSameBytes(as: vhost) }
         for link in links { parameters[Bytes(link.key)] = nil }
         if !links.isEmpty { changes.append(.linksChanged) }

@@ -61,7 +61,7 @@ package struct QueueRecord: Hashable, Sendable {
     package let id: UInt64
     package internal(set) var declaration: QueueDeclaration
     package let createdAt: WallTime
-    /// Whether the queue follows the rules of its type. False if it predates `ClusterFeature.queueTypes`.
+    /// Whether the queue follows the rules of its type. False if it predates the types.
     package internal(set) var followsTypeRules = false
     /// Whether the queue had message groups before `queue_rules_7`. It keeps the narrow group IDs, to preserve order.
     package internal(set) var hasNarrowGroups = false

@@ -29,7 +29,7 @@ extension QueueRecord {
         if case .int(let offset)? = arguments["x-stream-initial-offset"] { UInt64(clamping: offset) } else { 0 }
     }
 
-    /// Whether the queue behaves like a RabbitMQ classic queue. Durable queues that predate `ClusterFeature.queueTypes`
+    /// Whether the queue behaves like a RabbitMQ classic queue. Durable queues that predate the types
     /// keep behaving as quorum queues, whatever their type.
     package var hasClassicRules: Bool { isTransient || autoDelete || followsTypeRules && type == .classic }
 
@@ -46,7 +46,7 @@ extension Topology {
     /// Whether a quorum queue that names no type has the defaults of a classic queue: no delivery limit, retry delay,
     /// consumer timeout or priorities.
     package func hasClassicDefaults(_ queue: QueueRecord) -> Bool {
-        queue.declaration.wantsClassicDefaults && queue.declaredType == nil && isEnabled(.untypedQueueDefaults)
+        queue.declaration.wantsClassicDefaults && queue.declaredType == nil
     }
 
     /// Whether the node's consumer timeout is the queue's default. In RabbitMQ 4.3, only quorum queues follow it.
@@ -60,7 +60,7 @@ extension TopologyState {
     mutating func redeclare(
         _ queue: QueueRecord, as declaration: QueueDeclaration, _ changes: inout [TopologyChange]
     ) -> QueueRecord {
-        guard featureLevel >= ClusterFeature.untypedQueueDefaults.level,
+        guard rules.hasClassicDefaults,
             queue.losesClassicDefaults(to: declaration.arguments)
         else { return queue }
         var updatedQueue = queue

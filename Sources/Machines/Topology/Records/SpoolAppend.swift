@@ -60,15 +60,6 @@ package struct SpoolAppend: Hashable, Sendable {
         parts.removeAll { $0.chunks.isEmpty }
     }
 
-    /// Equivalent commands with a copy of the chunks for each spool, for clusters without the feature `shared_spools`.
-    package var unshared: [TopologyCommand] {
-        parts.map { part in
-            var writer = ByteWriter()
-            for index in part.chunks { writer.write(chunks[Int(index)]) }
-            return .appendToSpool(part.spool, offset: part.offset, writer.take())
-        }
-    }
-
     /// Two lists with varint counts: the length-prefixed chunks, and the parts. Each part has its spool's ID, its
     /// offset (u32), and a list of chunk indices (u16).
     func encode(into writer: inout ByteWriter) {

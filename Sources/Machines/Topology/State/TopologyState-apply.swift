@@ -31,8 +31,8 @@ extension TopologyState {
         switch parsed {
         case .unknown(let id): return TopologyApplied(request: id, outcome: .unsupported, changes: [])
         case .known(let request):
-            if let refusal = refusal(of: request.command) {
-                return TopologyApplied(request: request.id, outcome: refusal, changes: [])
+            guard rules.allows(request.command) else {
+                return TopologyApplied(request: request.id, outcome: .invalid("upgrade all nodes first"), changes: [])
             }
             guard begin(request.id) else { return TopologyApplied(request: request.id, outcome: .stale, changes: []) }
             var changes: [TopologyChange] = []

@@ -32,7 +32,7 @@ extension TopologyState {
         }
         let size = dataDirectories.values.count { $0.last?.isGone == false }
         guard size < TopologyLimit.nodes else { return .invalid("a cluster has at most \(TopologyLimit.nodes) nodes") }
-        guard size < TopologyLimit.replicas || featureLevel >= ClusterFeature.largeClusters.level else {
+        guard size < TopologyLimit.replicas || rules.hasLargeClusters else {
             return .invalid("a cluster has at most \(TopologyLimit.replicas) nodes until all of them are upgraded")
         }
         lastID = max(lastApplied.rawValue, lastID + 1)
@@ -82,7 +82,7 @@ extension TopologyState {
             return .queue(record, created: false)
         }
         lastID = max(lastApplied.rawValue, lastID + 1)
-        let marksJoining = featureLevel >= ClusterFeature.joiningReplicas.level
+        let marksJoining = rules.marksJoiningReplicas
         // A replica that was already leaving may have lost its vote by now.
         let existingReplicas = record.replicas.map {
             QueueReplica(

@@ -43,7 +43,7 @@ extension TopologyState {
         // several IDs, the next free number is used.
         lastID = max(lastApplied.rawValue, lastID + 1)
         var record = QueueRecord(id: lastID, declaration: declaration, createdAt: time)
-        record.followsTypeRules = featureLevel >= ClusterFeature.queueTypes.level
+        record.followsTypeRules = rules.hasQueueTypes
         if let key = hosts[Bytes(record.vhost)]?.add(record) { indexQueue(record, as: key) }
         changes.append(.queueCreated(record))
         return record
@@ -51,7 +51,7 @@ extension TopologyState {
 
     /// A new queue needs at least one member whose data directory is not a placeholder.
     private func hasDataDirectory(for placement: QueuePlacement) -> Bool {
-        guard case .quorum(let members, _) = placement, featureLevel >= ClusterFeature.returningStores.level else {
+        guard case .quorum(let members, _) = placement, rules.tracksReplacedDirectories else {
             return true
         }
         return !members.allSatisfy { dataDirectories[$0]?.last?.directoryID.isAwaited ?? false }
@@ -105,7 +105,7 @@ extension TopologyState {
         else {
             return .invalid("data directory \(new) of node \(node) was replaced by \(current)")
         }
-        if featureLevel >= ClusterFeature.returningStores.level, let owner = owner(of: new), owner != node {
+        if rules.tracksReplacedDirectories, let owner = owner(of: new), owner != node {
             return .invalid("data directory \(new) belongs to node \(owner), not to node \(node)")
         }
         guard current == old else { return .stale }
@@ -120,7 +120,7 @@ extension TopologyState {
     /// Whether a directory that no queue needs may rejoin. This happens only while the metadata group depends on it,
     /// when its node has no other directory to use. A directory declared permanently lost never rejoins.
     private func mayRejoin(_ directoryID: StoreID, _ directoryRecords: [DirectoryRecord]) -> Bool {
-        guard featureLevel >= ClusterFeature.returningStores.level,
+        guard rules.tracksReplacedDirectories,
             let last = directoryRecords.lastIndex(where: { $0.directoryID == directoryID })
         else { return false }
         return !directoryRecords[last...].contains { $0.isGone || $0.directoryID.isAwaited }

@@ -14,12 +14,9 @@ final class DeadLetterFanout {
     let full = QueueReader("full")
     private let source = QueueReader("expiring")
     private unowned let tenant: Tenant
-    /// The last message that was published before the queues gave their dead letters publishing IDs.
-    private var lastMessageWithoutID: UInt64 = 0
 
     init(_ tenant: Tenant) {
         self.tenant = tenant
-        for target in [audit, full] { target.inbox.mayGetTwice = { [unowned self] in $0 <= lastMessageWithoutID } }
     }
 
     var declarations: [Method] {
@@ -34,12 +31,10 @@ final class DeadLetterFanout {
     func nextStep(with publisher: ApplicationPublisher, _ random: inout SeededRandom) {
         let (process, deadLetters) = (publisher.process, tenant.contents(of: source.inbox.name))
         if deadLetters.count < Self.backlogLimit {
-            let message = publisher.publish(to: "", key: source.inbox.name, for: [audit.inbox, full.inbox])
-            let versions = [source, audit, full].map { tenant.machine(of: $0.inbox.name)?.version ?? 0 }
-            if versions.contains(where: { $0 < 7 }) { lastMessageWithoutID = message }
+            _ = publisher.publish(to: "", key: source.inbox.name, for: [audit.inbox, full.inbox])
         }
         guard random.oneIn(4), deadLetters.count > 4, let deadLetter = random.element(of: deadLetters),
-            let queue = tenant.queue(source.inbox.name), process.broker.oldestTopology.isEnabled(.singleMessages)
+            let queue = tenant.queue(source.inbox.name)
         else { return }
         for target in [audit, full] { target.inbox.deleted.insert(deadLetter.message) }
         let deadline = process.now + .seconds(1)

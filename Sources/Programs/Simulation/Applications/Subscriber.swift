@@ -53,16 +53,12 @@ final class Subscriber {
         let (name, isRedeclared) = (name, self.process != nil)
         (self.connection, self.process, subscription) = (connection, process, nil)
         simulation.trace.log("\(name) is declared through \(process.node)")
-        // The first release replies without waiting for the other nodes, and so before it notices that one has died.
-        let isNameReleaseGuaranteed = process.broker.oldestTopology.isEnabled(.returningStores)
         let channel = connection.openChannel()
         let inbox = Inbox(name)
         var newestByPublisher: [UInt64: UInt64] = [:]
         channel.onMethod = { [unowned self, weak connection] incoming in
             guard connection != nil, connection === self.connection else { return }
-            if case .channelClose(let close) = incoming.method, close.replyCode == ReplyCode.resourceLocked.rawValue,
-                isNameReleaseGuaranteed
-            {
+            if case .channelClose(let close) = incoming.method, close.replyCode == ReplyCode.resourceLocked.rawValue {
                 let placement = tenant.queue(name).map { "\($0.placement)" } ?? "gone"
                 simulation.fail(
                     "exclusive queues are freed", "\(process.node) says that \(name) is locked; it is \(placement)")
@@ -81,7 +77,7 @@ final class Subscriber {
         channel.sendRequest(.queueDeclare(QueueDeclare(queue: name, exclusive: isExclusive, autoDelete: !isExclusive)))
         {
             [unowned self, unowned process] _ in
-            if isNameReleaseGuaranteed { checkOwner(of: name, process) }
+            checkOwner(of: name, process)
         }
         channel.sendRequest(.queueBind(QueueBind(queue: name, exchange: Self.exchange)))
         // A temporary queue makes the delayed exchange keep a copy of each message.

@@ -8,8 +8,6 @@ final class MetadataChecker: SimulationComponent {
     unowned let simulation: Simulation
     private(set) var topology = Topology()
     private var appliedRequests: [TopologyRequestID: LogIndex] = [:]
-    /// The index at which each feature that affects the rules of queues was enabled.
-    private var enabledAt: [ClusterFeature: LogIndex] = [:]
     private var everUnmounted: Set<StoreID> = []
 
     init(_ simulation: Simulation) { self.simulation = simulation }
@@ -26,12 +24,13 @@ final class MetadataChecker: SimulationComponent {
 
     func apply(_ entry: Entry) {
         queueChecker.recordUnroutableTargets()
-        // Until this feature is enabled, a repeated request may take effect twice.
-        let isDeduplicated = topology.isEnabled(.singleRequests)
         let topologyBefore = plan.shard.healing.after == nil ? nil : topology
         var movedQueues: [GroupID: QueueRecord] = [:]
         for applied in topology.apply(entry) {
             let hasChanged = !applied.changes.isEmpty && applied.request != .none
+            if hasChanged && !topology.hasReachedFloor {
+                fail(Releases.floorInvariant, "\(entry.index) changes the metadata")
+            }
             for case .storeReplaced(let node, let directoryID) in applied.changes {
                 checkReplacement(of: node, by: directoryID)
                 directories.directoryReplaced(of: node)
@@ -49,13 +48,10 @@ final class MetadataChecker: SimulationComponent {
                 else { continue }
                 cluster.healing.check(queue, changedBy: applied.request, from: previous.members, in: simulation)
             }
-            if isDeduplicated && hasChanged { checkAppliedOnce(applied.request, entry.index) }
+            if hasChanged { checkAppliedOnce(applied.request, entry.index) }
             simulation.rounds.applied(applied)
             simulation.refusals.observe(applied.changes, at: entry.index)
             simulation.applications?.tenant.observe(applied.changes, in: topology)
-        }
-        for feature in [ClusterFeature.queueTypes, .untypedQueueDefaults] where enabledAt[feature] == nil {
-            if topology.isEnabled(feature) { enabledAt[feature] = entry.index }
         }
         if let difference = simulation.rounds.difference(in: topology) { fail("metadata", difference) }
     }
@@ -63,16 +59,14 @@ final class MetadataChecker: SimulationComponent {
     /// Checks that an auto-delete or expiring queue was sealed against new consumers before its deletion.
     private func checkAutoDeletion(of queue: QueueRecord) {
         simulation.coverage.add(.autoDeletedQueue)
-        guard let model = queueChecker.models[queue.group], model.behaviour.sealsBeforeAutoDeletion, !model.isSealed
+        guard let model = queueChecker.models[queue.group], !model.isSealed
         else { return }
         fail("queues in use stay", "\(queue.name), \(queue.group), is deleted and may have consumers")
     }
 
     /// Checks that a queue's rules match its type, once the leader can know the type.
     func checkType(_ model: QueueModel, of group: GroupID) {
-        guard let queue = topology.queue(group: group), queue.followsTypeRules,
-            let since = enabledAt[topology.hasClassicDefaults(queue) ? .untypedQueueDefaults : .queueTypes],
-            model.rulesIndex >= max(since, LogIndex(queue.id)),
+        guard let queue = topology.queue(group: group), model.rulesIndex >= LogIndex(queue.id),
             model.rules.isClassic != (queue.hasClassicRules || topology.hasClassicDefaults(queue))
         else { return }
         fail("types of queues", "\(queue.name), a \(queue.type.rawValue) queue, has other rules")

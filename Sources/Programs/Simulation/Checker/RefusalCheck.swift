@@ -79,7 +79,7 @@ final class RefusalCheck: SimulationComponent {
         guard attempt.hadLease, hasLease(process), simulation.isStable(process, since: attempt.time) else {
             return true
         }
-        // Earlier releases have no leases, and the message may also have waited behind others.
+        // The message may have waited behind others.
         let voters = cluster.metadataVoters
         let reachableVoters = voters.count {
             $0 == process.node || network.isStable($0, process.node, since: attempt.time)

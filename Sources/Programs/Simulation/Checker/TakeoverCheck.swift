@@ -32,9 +32,7 @@ struct TakeoverCheck {
             let view = ObserverPeerPair(observer: process.node, peer: peer)
             let since = silentSince[view] ?? process.now
             silentSince[view] = isUp ? nil : since
-            if (process.now - since).nanoseconds >= limit || process.shard.hasEnded(peer)
-                || !isUp && !process.shard.topology.isEnabled(.fencedDeletions)
-            {
+            if (process.now - since).nanoseconds >= limit || process.shard.hasEnded(peer) {
                 failedAt[peer] = process.now
             } else if case .suspected(let reason) = process.liveness.status(of: peer), reason.indicatesExit {
                 failedAt[peer] = process.now

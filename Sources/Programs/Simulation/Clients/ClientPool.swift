@@ -159,8 +159,7 @@ final class ClientPool {
 
     /// In a run with AMQP 1.0, three clients in four speak it, unless the queue needs exclusive consumers.
     private func choosesAMQP10(for queue: QueueRecord) -> Bool {
-        simulation.options.hasAMQP10 && process.broker.oldestTopology.isEnabled(.amqp10)
-            && !simulation.plan.profile(of: queue.name).isExclusive && !random.oneIn(4)
+        simulation.options.hasAMQP10 && !simulation.plan.profile(of: queue.name).isExclusive && !random.oneIn(4)
     }
 
     private func openAMQP10Client(_ queue: QueueRecord) -> (any SimulatedClient)? {
@@ -218,8 +217,6 @@ final class ClientPool {
         guard let adminChannel, adminChannel.isSettled else { return }
         let plan = simulation.plan
         let topology = process.shard.topology
-        if simulation.options.hasWorkQueues && !process.broker.oldestTopology.isEnabled(.workQueues) { return }
-        if simulation.options.hasSingleMessages && !process.broker.oldestTopology.isEnabled(.singleMessages) { return }
         if plan.hasDeadLetters {
             guard topology.queue(QueueProfile.deadLetters) != nil,
                 !topology.bindings(source: QueueProfile.deadLetters, vhost: "/").isEmpty

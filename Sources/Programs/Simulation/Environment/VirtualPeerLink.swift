@@ -41,10 +41,7 @@ final class VirtualPeerLink {
     /// Returns the route of the workers' connections, as one end sees it; nil if there are none.
     func route(of process: SimulatedProcess) -> PeerRoute? {
         guard !ends[0].workers.isEmpty, ends[0].workers.count == ends[1].workers.count else { return nil }
-        var route = PeerRoute(peer: other(than: process).identity, attempt: began.nanoseconds)
-        // Every simulated release with workers opens their connections on first use.
-        route.opensOnUse = true
-        return route
+        return PeerRoute(peer: other(than: process).identity, attempt: began.nanoseconds)
     }
 
     var connections: ClosedRange<Int> { 0...connection(of: ends[0].workers.count) }

@@ -49,7 +49,7 @@ final class DirectoryFaults: SimulationComponent {
         faults.every(plan.wrongNodeID) { [unowned self] in startWithWrongNodeID(anyNode) }
     }
 
-    private var tracksDirectories: Bool { topology.isEnabled(.returningStores) }
+    private var tracksDirectories: Bool { topology.hasReachedFloor }
 
     /// Sets a node's clock back for a while, like that of a replacement machine.
     func slowClock(of node: NodeID) {

@@ -77,14 +77,14 @@ final class FaultInjector: SimulationComponent {
         ZoneFaults(simulation: simulation).begin()
         every(plan.disks.majority) { [unowned self] in MajorityLoss(simulation: simulation).begin() }
         every(plan.rounds) { [unowned self] in simulation.rounds.nextStep() }
-        every(plan.freshQueues) { [unowned self] in if checksMetadata { freshQueues.nextStep() } }
+        every(plan.freshQueues) { [unowned self] in freshQueues.nextStep() }
         every(plan.freshQueues.map { $0 * 40 }) { [replaced = ReplacedQueues(simulation)] in replaced.nextStep() }
-        every(plan.freshQueues.map { $0 * 2 }) { [unowned self, bindings = BindingRounds(simulation)] in
-            if checksMetadata { bindings.nextStep() }
+        every(plan.freshQueues.map { $0 * 2 }) { [bindings = BindingRounds(simulation)] in
+            bindings.nextStep()
         }
         every(plan.leasedQueues) { [leased = LeasedQueues(simulation)] in leased.nextStep() }
-        every(plan.policies) { [unowned self, policies = PolicyRounds(simulation)] in
-            if checksMetadata { policies.nextStep() }
+        every(plan.policies) { [policies = PolicyRounds(simulation)] in
+            policies.nextStep()
         }
         every(simulation.retryCycle) { [unowned self] in RetryCycle.nextStep(simulation) }
         every(simulation.retryCycle) { [unowned self] in FailingServices.nextStep(simulation) }
@@ -105,9 +105,6 @@ final class FaultInjector: SimulationComponent {
         }
         restartDownNodes()
     }
-
-    /// Whether a metadata change must be visible on other nodes. The first release does not guarantee that.
-    private var checksMetadata: Bool { topology.isEnabled(.returningStores) }
 
     /// Transfers one of the process's leaderships, and cancels the transfer after 300 ms.
     private func transfer(from process: SimulatedProcess, to target: NodeID) {

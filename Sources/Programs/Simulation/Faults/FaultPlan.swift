@@ -272,9 +272,6 @@ struct FaultPlan {
         case .emptyStoreVotes: diskLoss = .milliseconds(500)
         case .changeBeforeBarrier, .twoChangesAtOnce, .learnerCounts, .removedLeaderCountsItself, .earlyPromotion:
             memberRemoval = memberRemoval ?? .milliseconds(500)
-        case .requestRepeated:
-            rounds = .milliseconds(50)
-            featureLevel = ClusterFeature.messageTracing.level
         case .dismissedCopyCounts:
             nodes = 5
             hasSmallGroups = true

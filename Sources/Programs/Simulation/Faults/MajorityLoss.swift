@@ -10,7 +10,7 @@ struct MajorityLoss: SimulationComponent {
     /// Destroys all disks but one or two. If two survive, their configurations differ, because one of them misses a
     /// membership change that concerns the other.
     func begin() {
-        guard topology.isEnabled(.returningStores), now + .seconds(15) < simulation.end, health.missingVoter == nil,
+        guard topology.hasReachedFloor, now + .seconds(15) < simulation.end, health.missingVoter == nil,
             health.canSpare([])
         else { return }
         // No other fault may interfere.
@@ -71,7 +71,7 @@ struct MajorityLoss: SimulationComponent {
             simulation.nodesKeptDown.insert(node)
             scheduler.after(randomTime(.milliseconds(10), .seconds(5))) { simulation.nodesKeptDown.remove(node) }
         }
-        let order = ForcedRecovery.lost(lost, startsEpoch: topology.isEnabled(.epochs))
+        let order = ForcedRecovery.lost(lost)
         for node in survivors.sorted() { recover(node, by: order) }
         simulation.raftChecker.lostMajority(lostStores, surviving)
         simulation.rounds.restart()

@@ -77,6 +77,7 @@ extension PlantedBug {
     var queueHostBug: QueueHostBug? {
         switch self {
         case .leaseNotSealed: .endsLeasesUnsealed
+        case .featureGateRemoved: .ignoresFeatureLevel
         case .spoolDropped: .dropsOrphanedSpools
         case .keysCutAlike: .cutsAllKeysAlike
         case .transitNotSaved: .omitsMessagesInTransit
@@ -170,7 +171,6 @@ extension PlantedBug {
         case .drainedWithoutQueue: .drainsEarly
         case .committedDespiteRefusal: .commitsDespiteRefusal
         case .committedAfterTimeout: .commitsRevokedDeliveries
-        case .featureGateRemoved: .ignoresFeatureLevel
         case .delayedMessageDropped: .dropsDueMessages
         case .floorNotSent: .sendsNoFloor
         case .gapsNotClosed: .closesNoGaps
@@ -228,7 +228,6 @@ extension PlantedBug {
     var singleMessageBug: QueueBug? {
         switch self {
         case .deliveryKeepsKey: .deliveryKeepsKey
-        case .receiptsIgnored: .ignoresReceipts
         case .lapsedReservationLost: .lapsedReservationIsLost
         default: nil
         }

@@ -82,8 +82,6 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case directoryNotSynced = "directory-not-synced"
     /// A snapshot stores unacknowledged messages as if they had never been delivered.
     case snapshotForgetsDeliveries = "snapshot-forgets-deliveries"
-    /// A resent metadata request takes effect a second time.
-    case requestRepeated = "request-repeated"
     /// The acknowledgements of a removed replica count for its successor.
     case dismissedCopyCounts = "dismissed-copy-counts"
     /// A process's acknowledgements count for the node's next process, without a check for a rolled-back disk.
@@ -204,8 +202,6 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case getIgnoresPause = "get-ignores-pause"
     /// The key of a delivered job still makes the queue drop new jobs as duplicates.
     case deliveryKeepsKey = "delivery-keeps-key"
-    /// The destination of a repeated move stores the message again.
-    case receiptsIgnored = "receipts-ignored"
     /// The message of an abandoned move does not return to its queue.
     case lapsedReservationLost = "lapsed-reservation-lost"
     /// A metadata voter is never replaced, however long it is down.

@@ -17,7 +17,7 @@ struct UnwitnessedRollback: SimulationComponent {
     }
 
     func begin() {
-        guard simulation.size == 3, topology.isEnabled(.storeHistories), now + .seconds(25) < simulation.end,
+        guard simulation.size == 3, topology.hasReachedFloor, now + .seconds(25) < simulation.end,
             directories.isSettled, simulation.nodesKeptDown.isEmpty, health.missingVoter == nil, health.canSpare([])
         else { return }
         let order = nodes.shuffled(using: &random)

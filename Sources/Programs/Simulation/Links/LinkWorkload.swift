@@ -60,7 +60,7 @@ final class LinkWorkload {
     /// Declares the missing objects. It runs repeatedly, because they may be lost with a majority of the disks.
     private func declare(on process: SimulatedProcess) {
         let topology = process.shard.topology
-        guard topology.isEnabled(.links), topology.isBootstrapped, process.isAnnounced else { return }
+        guard topology.isBootstrapped, process.isAnnounced else { return }
         if process.broker.loop.linkSupervisor == nil {
             let supervisor = LinkSupervisor(
                 on: process.broker.loop, dialer: SimulatedDialer(process, self),
@@ -85,7 +85,6 @@ final class LinkWorkload {
             guard storedLink == nil || (storedLink?.isPaused == true && random.oneIn(4)) else { continue }
             let definition = route.definition(nodes: simulation.nodes, prefetch: prefetch)
             if route.isStatic && storedLink == nil {
-                guard topology.isEnabled(.staticShovels) else { continue }
                 StaticShovelInstaller([route.name: definition], keepsRemoved: false, on: process.broker.loop)
                 continue
             }

@@ -110,7 +110,7 @@ final class MQTTWorkload {
 
     /// Waits until every client has received its messages, and the MQTT store is empty.
     func finish() {
-        guard checker.isEnabled, simulation.topology.isEnabled(.mqtt) else { return }
+        guard checker.isEnabled else { return }
         simulation.eventually("MQTT clients finish", within: .seconds(30)) {
             applications.lazy.compactMap(\.unfinishedWork).first
         }

@@ -42,7 +42,7 @@ extension QueueModel {
     func isServed(_ id: ConsumerID) -> Bool {
         guard let consumer = consumers[id], consumer.isAttached, consumer.capacity > 0 else { return false }
         return !suspended.contains(id.session) && !rules.singleActiveConsumer
-            && violation(ifGiving: 1, to: consumer) == nil
+            && violation(ifDeliveringTo: consumer) == nil
     }
 
     mutating func annotate(_ numbers: ClosedRange<UInt64>, of id: ConsumerID, with annotations: [Annotation]) {

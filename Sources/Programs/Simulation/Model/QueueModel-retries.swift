@@ -11,12 +11,12 @@ struct RetryRecords {
     }
 }
 
-// The invariants of retries, from machine version 6 on: they keep their order, and a poison message is given up.
+// The invariants of retries: they keep their order, and a poison message is given up.
 extension QueueModel {
     func isPoisonCandidate(_ message: Message) -> Bool { rules.deliveryLimit.map { message.losses > $0 / 2 } ?? false }
 
     mutating func noteLoss(of position: UInt64) {
-        guard behaviour.isolatesPoisonMessages, var message = live[position] else { return }
+        guard var message = live[position] else { return }
         if let limit = rules.deliveryLimit {
             if isPoisonCandidate(message) { message.failures = max(message.failures, limit / 2) }
             message.lossesUnderLimit += 1
@@ -40,25 +40,17 @@ extension QueueModel {
         return onlyConsumer.prefetch == 1 || onlyConsumer.creditLimit.map { $0 <= onlyConsumer.nextNumber } ?? false
     }
 
-    /// Returns the invariant that forbids `count` more deliveries to a consumer, despite its free capacity.
-    func violation(ifGiving count: Int, to consumer: Consumer) -> String? {
+    /// Returns the invariant that forbids deliveries to a consumer, despite its free capacity.
+    func violation(ifDeliveringTo consumer: Consumer) -> String? {
         if isPaused(consumer) { return "one suspect at a time" }
         guard retries.backOffEnd > time else { return nil }
         let backedOffCount = live.values.count { $0.isBackedOff && $0.due > time && $0.reservation == nil }
-        guard !behaviour.backsOffOnlySerialConsumers else {
-            return backedOffCount > 0 && (rules.singleActiveConsumer || servesOneAtATime) ? "ordered retries" : nil
-        }
-        let servedConsumers = consumers.filter { id, other in
-            id.number != 0 && other.isAttached && !other.takesDeadLetters && !suspended.contains(id.session)
-                && !isPaused(other)
-        }
-        let capacity = rules.singleActiveConsumer ? 0 : servedConsumers.values.reduce(0) { $0 + max(0, $1.capacity) }
-        return backedOffCount > 0 && backedOffCount + count > capacity ? "ordered retries" : nil
+        return backedOffCount > 0 && (rules.singleActiveConsumer || servesOneAtATime) ? "ordered retries" : nil
     }
 
     mutating func checkRetry(of message: Message, number: UInt64, to id: ConsumerID) {
         guard let consumer = consumers[id] else { return }
-        if let invariant = violation(ifGiving: 1, to: consumer) {
+        if let invariant = violation(ifDeliveringTo: consumer) {
             fail(invariant, "\(id) was given message \(message.stamp.message) while it had to wait")
         }
         if let limit = rules.deliveryLimit, Int(message.lossesUnderLimit) >= Int(limit) + 2 {
@@ -77,7 +69,7 @@ extension QueueModel {
         _ options: PublishOptions, _ session: SessionID, _ sequence: UInt64, isRefused: Bool
     ) -> Bool {
         guard options.isDeadLetter, rules.overflow == .rejectPublish else { return false }
-        let isBehindRefusal = behaviour.keepsDeadLettersInOrder && retries.refusedDeadLetters[session] != nil
+        let isBehindRefusal = retries.refusedDeadLetters[session] != nil
         if isRefused {
             retries.refusedDeadLetters[session] = sequence
         } else if isBehindRefusal {

@@ -17,7 +17,7 @@ extension QueueModel {
         message.location = .waiting
         message.isReturned = true
         if behaviour.expiresAtRequeue { message.requeuedAt = time }
-        if reason.isFailure, !behaviour.ignoresForwardingAttempts || message.death == nil { message.failures += 1 }
+        if reason.isFailure, message.death == nil { message.failures += 1 }
         if message.death == nil {
             if getsExtraAttempts(message, reason, wasFetched: wasFetched) {
                 message.due =
@@ -30,8 +30,8 @@ extension QueueModel {
                 message.due =
                     due.map { max(time, $0.milliseconds) } ?? time + retryDelay(after: message.failures, reason)
                 message.isBackedOff =
-                    behaviour.backsOffInOrder && due == nil && rules.delayedRetry == .refused && message.group == 0
-                if message.isBackedOff && behaviour.backsOffOnlySerialConsumers && !rules.singleActiveConsumer {
+                    due == nil && rules.delayedRetry == .refused && message.group == 0
+                if message.isBackedOff && !rules.singleActiveConsumer {
                     message.isBackedOff = wasFetched ? attachedConsumers.isEmpty : servesOneAtATime
                     if message.isBackedOff {
                         message.due = min(message.due, time + DelayedRetryRule.maxBlockingBackOff)
@@ -45,7 +45,7 @@ extension QueueModel {
 
     /// Whether the message gets ten more attempts, because its retries were short and the limit is only the default.
     private func getsExtraAttempts(_ message: Message, _ reason: ReturnReason, wasFetched: Bool) -> Bool {
-        guard behaviour.extendsDefaultDeliveryLimit, rules.deliveryLimit == 20, !rules.hasExplicitDefaultLimit,
+        guard rules.deliveryLimit == 20, !rules.hasExplicitDefaultLimit,
             rules.delayedRetry == .refused,
             !rules.singleActiveConsumer, message.group == 0, (21...30).contains(message.failures)
         else { return false }
@@ -77,7 +77,7 @@ extension QueueModel {
             guard case .waiting = message.location, message.death == nil, !message.isOverLimit else { continue }
             // Messages that had expired or exceeded the length limit are dead letters already.
             if message.expiry <= time, wait(of: position) != nil { continue }
-            if behaviour.servesBeforeQueries, isDeadLetter(position) { continue }
+            if isDeadLetter(position) { continue }
             end(position, as: .purged)
         }
     }
@@ -200,9 +200,9 @@ extension QueueModel {
         }
     }
 
-    /// Checks that a queue's own dead letters do not make it refuse an incoming one, from machine version 5 on.
+    /// Checks that a queue's own dead letters do not make it refuse an incoming one.
     mutating func checkRefusal(ofDeadLetter stamp: MessageStamp) {
-        guard behaviour.recordsLengths, rules.maxLengthBytes == nil, let limit = rules.maxLength else { return }
+        guard rules.maxLengthBytes == nil, let limit = rules.maxLength else { return }
         let liveCount = live.values.count { $0.death == nil }
         if liveCount < limit {
             fail(

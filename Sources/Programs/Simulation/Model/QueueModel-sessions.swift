@@ -207,12 +207,12 @@ extension QueueModel {
     /// Requeues a lost consumer's messages. A failure counts for the suspected poison messages, or else for the oldest
     /// message. Every message from `basic.get` counts as failed.
     private mutating func requeueRemaining(_ numbers: ClosedRange<UInt64> = 1...UInt64.max, by consumer: ConsumerID) {
-        if behaviour.replacesLostConsumers, consumers[consumer]?.takesDeadLetters ?? false {
+        if consumers[consumer]?.takesDeadLetters ?? false {
             return requeueAll(of: consumer, .unused)
         }
         let held = removeHeld(numbers, from: consumer)
         let candidates = Set(held.filter { live[$0].map(isPoisonCandidate) ?? false })
-        let hasTriedAll = !behaviour.replacesLostConsumers || consumer.number == 0
+        let hasTriedAll = consumer.number == 0
         for position in held {
             if !hasTriedAll { noteLoss(of: position) }
             let hasFailed = hasTriedAll || (candidates.isEmpty ? position == held.first : candidates.contains(position))

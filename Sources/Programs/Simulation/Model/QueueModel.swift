@@ -105,11 +105,7 @@ struct QueueModel {
     private var numbered = NumberedMessages()
 
     /// The version of the state machine's behaviour.
-    var version: UInt32 = 1 {
-        didSet {
-            if behaviour.tracksSkippedNumbers, !QueueBehaviour(oldValue).tracksSkippedNumbers { numbered.beginGaps() }
-        }
-    }
+    var version: UInt32 = 1
     var behaviour: QueueBehaviour { QueueBehaviour(version) }
     var rules = QueueRules()
     var rulesIndex = LogIndex.zero
@@ -195,6 +191,9 @@ struct QueueModel {
             var cursor = BatchCursor()
             var ordinal = 0
             while let command = try? reader.next() {
+                if version < 8, command != .upgrade(8), command != .upgrade(9) {
+                    fail(Releases.floorInvariant, "\(command) precedes the upgrade")
+                }
                 if let replay, !entryEffects.early.isEmpty {
                     entryEffects.earlyLimit = replay.deliveries(through: reader.offset)
                 }
@@ -226,14 +225,11 @@ struct QueueModel {
                             job, commandID, isRefused: entryEffects.refused.contains(commandID), identify: identify)
                     }
                     ordinal += run.count
-                    // Before version 7, a delayed message was accepted without a look at the length limit.
-                    if run.options.delay ?? 0 == 0 || behaviour.limitsDelayedMessages {
-                        applyMidEntryDeliveries(&entryEffects)
-                    }
+                    applyMidEntryDeliveries(&entryEffects)
                 default:
                     let isNew = accept(command, &cursor, &entryEffects.closed) > 0
                     // The messages before an ordered command are delivered before it runs.
-                    if behaviour.servesBeforeQueries, command.isOrdered {
+                    if command.isOrdered {
                         applyMidEntryDeliveries(&entryEffects)
                         mayHaveDroppedMidEntry = true
                     }
@@ -328,7 +324,7 @@ struct QueueModel {
     private func isPossible(_ delivery: Delivery) -> Bool {
         guard let consumer = consumers[delivery.consumer], consumer.isAttached,
             !suspended.contains(delivery.consumer.session),
-            Int(delivery.count) <= consumer.capacity, violation(ifGiving: Int(delivery.count), to: consumer) == nil,
+            Int(delivery.count) <= consumer.capacity, violation(ifDeliveringTo: consumer) == nil,
             !rules.singleActiveConsumer || active.yields(to: delivery.consumer, of: consumer.priority, rules, consumers)
         else { return false }
         return delivery.ordinals.allSatisfy {
@@ -367,7 +363,7 @@ struct QueueModel {
         if work.jobs.isUsed { work.jobs.notePublish(stamp, job?.header, at: position) }
         stamp.message = number
         if isRefused { records.refused.insert(number) }
-        let isMoved = job?.header.action == .receipt || job?.header.action == .move
+        let isMoved = job?.header.action == .move
         if isMoved && checkRepeat(ofMoved: number, at: position, options, commandID, isRefused: isRefused) { return }
         // Moved messages keep their order as dead letters do, except delayed ones, which are never refused for length.
         let isBehindRefusal =
@@ -432,12 +428,11 @@ struct QueueModel {
         if fate == .deadLettered { deadLetters.noteSettled(message) }
     }
 
-    /// The oldest message that makes the queue non-empty. Auto-ack deliveries count from machine version 4 on.
+    /// The oldest message that makes the queue non-empty.
     var oldestRemainingMessage: Message? {
         live.sorted { $0.key < $1.key }.map(\.value).first { message in
-            guard case .held(let consumer, _) = message.location else { return true }
-            if sealConditions?.contains(.ignoringHeld) == true { return message.death != nil }
-            return behaviour.countsAutoAckInFlight || !(consumers[consumer]?.isAutoAck ?? false)
+            guard case .held = message.location, sealConditions?.contains(.ignoringHeld) == true else { return true }
+            return message.death != nil
         }
     }
 

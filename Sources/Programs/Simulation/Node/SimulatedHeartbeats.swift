@@ -93,7 +93,7 @@ extension SimulatedProcess {
         guard !stream.isClosed, heartbeats.inbound[sender.node] === stream || open(stream, from: sender.node),
             refused[sender.directoryID] != sender.incarnation
         else { return }
-        if let frame = heartbeat.frame { heartbeats.witness.heard(frame: frame, from: sender) }
+        heartbeats.witness.heard(frame: heartbeat.frame, from: sender)
         updateLiveness { $0.heartbeat(heartbeat, now: now, into: &$1) }
     }
 

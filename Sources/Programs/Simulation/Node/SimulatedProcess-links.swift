@@ -17,8 +17,7 @@ extension SimulatedProcess {
         let peer = AuthenticatedPeer(
             simulated: remote.identity, cluster: remote.driver.peers.clusterID,
             features: level.bits & remote.level.bits,
-            positionAtStartup: remote.level >= ClusterFeature.returningStores.level
-                ? remote.shard.startHistories.positionAtStartup : nil)
+            positionAtStartup: remote.shard.startHistories.positionAtStartup)
         let refusal = driver.peers.refusal(of: peer)
         refused[remote.shard.directoryID] = refusal == nil ? nil : remote.shard.incarnation
         if refusal.map({ $0.code != .retired && $0.known == nil }) ?? shard.rollbacks.suspects(remote.identity) {
@@ -168,7 +167,7 @@ extension SimulatedProcess: PeerTransport {
 
     func lastHeartbeat(of peer: NodeID) -> Heartbeat? {
         var heartbeat = liveness.report(of: peer)
-        if simulation.plant == .ownClockCounts { heartbeat?.wall = nil }
+        if simulation.plant == .ownClockCounts { heartbeat?.wall = wall }
         return heartbeat
     }
 

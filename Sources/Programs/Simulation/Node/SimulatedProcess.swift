@@ -83,10 +83,8 @@ final class SimulatedProcess {
         configuration.featureLevel = level
         // The workload's MQTT sessions must survive clock jumps of a year, also during a disk alarm.
         if simulation.options.scenario != .mqttAbandoned { configuration.mqttExpiryLimit = .max }
-        // Now and then a node starts with fewer shards, so that its peers relay to it, as they do to older releases.
-        if case let maxShards = UInt64(simulation.options.shards), maxShards > 1,
-            level >= ClusterFeature.largeClusters.level
-        {
+        // Now and then a node starts with fewer shards, so that its peers relay to it.
+        if case let maxShards = UInt64(simulation.options.shards), maxShards > 1 {
             configuration.shards = Int(self.random.oneIn(4) ? 1 + self.random.next(below: maxShards) : maxShards)
         }
         shard = Shard(

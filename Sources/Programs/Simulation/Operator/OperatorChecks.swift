@@ -47,7 +47,6 @@ struct OperatorChecks {
     /// Compares the report with the running voters of each queue's committed configuration. A promotion counts as soon
     /// as the promoted replica has it. Groups from which the simulator has removed a member are exempt.
     static func checkTolerance(in simulation: Simulation) {
-        guard simulation.topology.isEnabled(.joiningReplicas) else { return }
         let reliable = reliableNodes(in: simulation)
         for queue in simulation.topology.groups where !queue.isTransient {
             guard let members = simulation.raftChecker.configurations[queue.group]?.last?.descriptor.members,

@@ -21,7 +21,7 @@ final class RunbookOperator: SimulationComponent {
     func run() {
         while simulation.failure == nil, now < simulation.end {
             sleep(randomTime(.milliseconds(200), .seconds(3)))
-            guard topology.isEnabled(.epochs), topology.members.count == simulation.size else { continue }
+            guard topology.members.count == simulation.size else { continue }
             switch (role, random.next(below: 4)) {
             case (.lostMajority, _): declareQueue()
             case (_, 0): moveDirectory(of: anyNode)

@@ -6,9 +6,10 @@ import Topology
 /// Tracks each node's release by its feature level, and upgrades the nodes one by one. It checks that no node writes or
 /// sends a format that another cannot read.
 ///
-/// An earlier release is today's code with a lower level, so this tests the feature gates and not the old code.
+/// The previous release is today's code with a lower level, so this tests the feature gates and not the old code.
 final class Releases: SimulationComponent {
     static let invariant = "older nodes can read it"
+    static let floorInvariant = "old rules only replay"
 
     unowned let simulation: Simulation
     private var outdatedNodes: [NodeID]
@@ -29,12 +30,9 @@ final class Releases: SimulationComponent {
 
     // MARK: Upgrading
 
-    /// With this bug, the cluster must stay at a level at which requests may be repeated.
-    private var isUpgradeAllowed: Bool { plant != .requestRepeated }
-
     /// About half of the upgrades are complete before the faults end.
     func beginUpgrade() {
-        guard isUpgradeAllowed, !outdatedNodes.isEmpty else { return }
+        guard !outdatedNodes.isEmpty else { return }
         faults.every(simulation.options.duration / UInt64(outdatedNodes.count + 1)) { [unowned self] in
             guard let node = pick(outdatedNodes) else { return }
             outdatedNodes.removeAll { $0 == node }
@@ -46,14 +44,12 @@ final class Releases: SimulationComponent {
 
     /// Installs the newest release everywhere, and ends the older processes.
     func finishUpgrade() {
-        guard isUpgradeAllowed else { return }
         outdatedNodes = []
         for process in processes where process.level < .newest { simulation.crash(process.node, isPowerLoss: false) }
     }
 
     var unfinishedUpgrade: String? {
-        guard isUpgradeAllowed else { return nil }
-        return processes.first { $0.shard.topology.featureLevel < .newest }
+        processes.first { $0.shard.topology.featureLevel < .newest }
             .map { "\($0.node) is at level \($0.shard.topology.featureLevel.rawValue)" }
     }
 
@@ -61,37 +57,23 @@ final class Releases: SimulationComponent {
 
     /// Every node must be able to read a record: any member may receive it, and its writer may be downgraded.
     func check(_ output: ShardOutput, of process: SimulatedProcess, _ shard: Shard) {
-        guard !output.records.isEmpty, case let level = commonLevel, level < .newest else { return }
-        for record in output.records {
-            guard let format = Format(record, in: shard.topology), format.level > level.rawValue else { continue }
-            fail(
-                Self.invariant,
-                "\(process.node) writes \(format) for \(record.group), but a node has \(level.rawValue)")
+        guard !output.records.isEmpty, commonLevel < .newest else { return }
+        for case let format? in output.records.map({ Format($0, in: shard.topology) }) {
+            fail(Self.invariant, "\(process.node) writes \(format), but a node runs the previous release")
         }
     }
 
     func check(_ payload: Bytes, from sender: SimulatedProcess, to receiver: SimulatedProcess) {
         guard receiver.level < .newest else { return }
-        for item in PeerPayloadItem.items(of: payload) {
-            guard let format = Format(item, from: sender.node), format.level > receiver.level.rawValue else { continue }
-            fail(
-                Self.invariant,
-                "\(sender.node) sends \(format) to \(receiver.node), which has \(receiver.level.rawValue)")
+        for case let format? in PeerPayloadItem.items(of: payload).map({ Format($0, from: sender.node) }) {
+            fail(Self.invariant, "\(sender.node) sends \(format) to \(receiver.node), which runs the previous release")
         }
     }
 }
 
 extension FaultPlan {
-    /// The highest feature levels of 0.1.0 in its two builds, 0.2.0, 0.3.0, 0.4.0 and 0.5.0.
-    private static let earlierReleases = [
-        ClusterFeature.messageTracing, .conditionalChanges, .streams, .zones, .epochs, .deadLetterFloors,
-    ]
-
     mutating func drawRelease(_ options: SimulationOptions) {
         var random = SeededRandom(seed: options.seed ^ 0x4E1_EA5E)
-        guard options.hasMixedReleases || options.isPlain && random.oneIn(6) else { return }
-        // Zones and large clusters came with 0.3.0.
-        let releases = layout.isChosen ? [.zones, .epochs, .deadLetterFloors] : Self.earlierReleases
-        featureLevel = random.element(of: releases)?.level ?? .newest
+        if options.hasMixedReleases || options.isPlain && random.oneIn(6) { featureLevel = .floor }
     }
 }

@@ -15,10 +15,8 @@ struct MessageOperator: SimulationComponent {
     /// No queue has two sources, because a message may be in both.
     private static let destinations = ["q1": "q3", "q2": "q4"]
 
-    /// Whether moves are deduplicated by receipts instead of numbers, as in a cluster with nodes of release 0.3.0.
-    private var usesReceipts: Bool {
-        [.lapsedReservationLost, .receiptsIgnored].contains(plant) || [1, 3].contains(options.seed % 8)
-    }
+    /// Whether abandoned moves leave reservations without a number, such as a log of release 0.3.0 can hold.
+    private var reservesWithoutNumbers: Bool { plant == .lapsedReservationLost || [1, 3].contains(options.seed % 8) }
 
     /// The leader finishes an abandoned move that has a number. The reservation of any other lapses after a minute.
     private var abandonsMoves: Bool { plant == .lapsedReservationLost || options.seed % 4 >= 2 }
@@ -160,7 +158,7 @@ struct MessageOperator: SimulationComponent {
         guard !random.oneIn(6) else {
             // Only the first step of the move is sent, as if its node died afterwards.
             let action: MessageEdit.Action =
-                usesReceipts ? .reserve(destination: target.id) : .beginMove(order(from: queue, to: target))
+                reservesWithoutNumbers ? .reserve(destination: target.id) : .beginMove(order(from: queue, to: target))
             return request(about: queue) { process, isAwaited in
                 MessageEditor(process.broker.loop, queue: queue.group)
                     .send(messages.map { MessageEdit(action, in: status, ids: [$0.id]) }, while: isAwaited) { _ in }
@@ -174,17 +172,11 @@ struct MessageOperator: SimulationComponent {
         guard !messages.isEmpty, let target = destination(of: queue) else { return }
         request(about: queue, target) { process, isAwaited in
             let order = order(from: queue, to: target)
-            let moving = messages.compactMap { message in
-                var moving = MovingMessage(
-                    message.envelope, id: message.id, delay: message.delay, to: target.name, order.address)
-                moving?.receipt = MoveReceipt(
-                    id: message.id, publishedAt: message.publishedAt, checksum: message.checksum, from: queue)
-                return moving
+            let moving = messages.compactMap {
+                MovingMessage($0.envelope, id: $0.id, delay: $0.delay, to: target.name, order.address)
             }
             if moving.count < messages.count { fail("listings", "a message of \(queue.name) cannot be moved") }
-            var mover = MessageMover(process.broker.loop, from: queue, in: status, order)
-            mover.asksForNumbers = !usesReceipts
-            mover.move(moving, while: isAwaited) { _ in }
+            MessageMover(process.broker.loop, from: queue, in: status, order).move(moving, while: isAwaited) { _ in }
             if plan.newLeaderFaultOdds > 0 && random.oneIn(16) { interrupt(process.node) }
         }
     }

@@ -35,7 +35,7 @@ extension QueueChecker {
 
     /// Checks that a publish carries the key and the rule that its publisher and its queue have asked for.
     private func checkHeader(_ header: JobHeader?, of stamp: MessageStamp, in group: GroupID) {
-        guard header?.action != .receipt, let queue = topology.queue(group: group), let profile = jobProfile(of: queue)
+        guard let queue = topology.queue(group: group), let profile = jobProfile(of: queue)
         else { return }
         let key = stamp.job.flatMap { JobKey(text: $0, of: queue, in: topology) }
         if let header, header.action == .move {

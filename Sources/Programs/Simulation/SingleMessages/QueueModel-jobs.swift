@@ -58,7 +58,7 @@ extension QueueModel {
         let (key, number) = (job.header.key, message.stamp.message)
         let keyHolder = waitingJob(key)
         switch job.header.action {
-        case .receipt: return true
+        case .receipt: fail(Releases.floorInvariant, "message \(number) is moved by a receipt")
         case .adopt: break
         case .move: if !isKeyFree(key, forMoveTo: position) { return true }
         case .dropWithoutTaking: return !checkDuplicate(number, job)

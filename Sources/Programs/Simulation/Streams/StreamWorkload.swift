@@ -66,7 +66,7 @@ final class StreamWorkload {
         guard let process = random.element(of: simulation.processes) else { return }
         process.loop(after: .zero) { [unowned self, unowned process] in
             let topology = process.shard.topology
-            guard topology.isEnabled(.streams), topology.isBootstrapped else { return }
+            guard topology.isBootstrapped else { return }
             if topology.policy(.user, "history", vhost: "/") == nil {
                 let policy = PolicyRecord(
                     kind: .user, vhost: "/", name: "history", pattern: "^\(StreamWorkload.queue)$", scope: .queues,

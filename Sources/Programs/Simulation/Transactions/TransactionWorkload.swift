@@ -88,7 +88,7 @@ final class TransactionWorkload {
 
     private func connect(to process: SimulatedProcess) {
         guard let socket = process.clients.openSocket() else { return }
-        let speaksAMQP10 = process.broker.oldestTopology.isEnabled(.amqp10) && !random.oneIn(3)
+        let speaksAMQP10 = !random.oneIn(3)
         let connection: (any MoverConnection)? =
             if speaksAMQP10 {
                 AMQP10MoverConnection(socket, seed: random.next())

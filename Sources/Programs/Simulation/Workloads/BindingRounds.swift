@@ -78,7 +78,6 @@ final class BindingRounds: SimulationComponent {
         let isPlanted = plant == .boundBeforeFence || plant == .staleRouteConfirmed
         guard isPlanted || plant == nil && simulation.size == 5 && round % 8 == 3,
             hasFaults, simulation.isUndisturbed, now >= faults.pausedUntil,
-            processes.allSatisfy({ $0.broker.oldestTopology.isEnabled(.fencedDeletions) }),
             let node = pick(nodes.filter { $0 != bindingNode })
         else { return nil }
         let hasLongLease = simulation.process(node).map { $0.shard.failureTimeout >= .seconds(1) } ?? false

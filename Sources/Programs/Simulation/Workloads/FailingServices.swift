@@ -55,7 +55,7 @@ enum FailingServices {
     /// Describes a dead letter that waits although its own target is not full.
     static func delayedDeadLetter(_ simulation: Simulation) -> String? {
         guard let queue = simulation.topology.queue(delayQueue),
-            let model = simulation.queueChecker.models[queue.group], model.behaviour.backsOffInOrder
+            let model = simulation.queueChecker.models[queue.group]
         else { return nil }
         let stuckMessages = model.live.values.filter { $0.stamp.number == batchSize && $0.death != nil }.map(
             \.stamp.message)

@@ -100,9 +100,7 @@ final class FreshQueues {
     private func delete(_ name: String, _ channel: SimulatedChannel) {
         let checker = simulation.queueChecker
         guard let group = checker.topology.queue(name)?.group else { return channel.close {} }
-        // Until all nodes can seal a queue, `if-empty` is checked against possibly stale counts.
-        let allSupportSealing = simulation.processes.allSatisfy { $0.shard.topology.isEnabled(.orderedQueueCommands) }
-        let isConditional = !simulation.random.oneIn(3) && allSupportSealing
+        let isConditional = !simulation.random.oneIn(3)
         simulation.trace.log("\(name), \(group), is to be deleted" + (isConditional ? " if it is empty" : ""))
         if isConditional {
             checker.beginDeletion(of: group)

@@ -42,10 +42,7 @@ final class MetadataRounds: SimulationComponent {
             if !isAlive || now - change.since >= MetadataRounds.timeout { restart() }
             return
         }
-        // Below this level a repeated request takes effect again, which is one of the planted bugs.
-        let level = plant == .requestRepeated ? plan.featureLevel : ClusterFeature.singleRequests.level
-        guard topology.isBootstrapped, topology.featureLevel >= level,
-            let process = simulation.process(anyNode), process.isAnnounced,
+        guard topology.isBootstrapped, let process = simulation.process(anyNode), process.isAnnounced,
             process.busyUntil <= now, process.shard.topologyLeader != nil
         else { return }
         let (command, next) = nextChange()

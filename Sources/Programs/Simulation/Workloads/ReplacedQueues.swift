@@ -19,8 +19,7 @@ final class ReplacedQueues: SimulationComponent {
     init(_ simulation: Simulation) { self.simulation = simulation }
 
     func nextStep() {
-        guard now >= nextRound, simulation.size >= 5,
-            processes.allSatisfy({ $0.broker.oldestTopology.isEnabled(.fencedDeletions) })
+        guard now >= nextRound, simulation.size >= 5, processes.allSatisfy(\.broker.oldestTopology.hasReachedFloor)
         else { return }
         round += 1
         let name = "\(FreshQueues.prefix)replaced-\(round)"

@@ -36,7 +36,7 @@ struct ZoneFaults: SimulationComponent {
 
     private func grow() {
         let missingCount = plan.nodes - simulation.size
-        guard missingCount > 0, topology.isEnabled(.largeClusters) else { return }
+        guard missingCount > 0, topology.hasReachedFloor else { return }
         cluster.grow(by: 1 + Int(random.next(below: UInt64(missingCount))))
     }
 }

@@ -26,7 +26,7 @@ struct AuthAttempts {
         guard let node else { throw HTTPError(.notFound) }
         if node == localNode { return try await request.answer(view) }
         guard let answer = try await view.ask(node, request, within: NodeView.peerTimeout) else {
-            throw HTTPError(.serviceUnavailable, message: "node \(name) did not answer, or runs an older release")
+            throw HTTPError(.serviceUnavailable, message: "node \(name) did not answer")
         }
         return answer
     }

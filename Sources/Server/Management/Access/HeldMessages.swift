@@ -7,7 +7,7 @@ import QueueHost
 import Replication
 import Topology
 
-/// A virtual host's queue lengths and client traffic. Older releases omit the optional fields.
+/// A virtual host's queue lengths and client traffic.
 struct HeldMessages: Codable, Sendable {
     var ready = 0
     var unacknowledged = 0
@@ -71,7 +71,7 @@ struct HeldMessagesRequest: NodeRequest {
     static let name = "held-messages"
     var visitsManyQueues: Bool { true }
 
-    /// The queues that the asking node counts itself. Older releases ignore this field.
+    /// The queues that the asking node counts itself.
     var excluded: [UInt64]?
 
     struct Part: Codable, Sendable {

@@ -245,7 +245,7 @@ struct Backups {
         }
         let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
-            let admitted = messages.admitted(in: broker.topology)
+            let admitted = messages.admitted()
             loop.restore(admitted, into: queue.group, adoptsKeys: true) { done(.success($0)) }
         }
         switch outcome {
@@ -256,10 +256,6 @@ struct Backups {
                 message: "the queue did not confirm the messages; they may or may not have been stored")
         case .alarm(let reason):
             throw HTTPError(.serviceUnavailable, message: "publishers are blocked: \(reason)")
-        case .unknownFormat(let format):
-            throw HTTPError(
-                .badRequest,
-                message: "a message of queue '\(queue.name)' has the unknown format \(format); upgrade all nodes first")
         case .tooLarge(let limit):
             throw HTTPError(
                 .badRequest,

@@ -84,9 +84,6 @@ struct StreamBackupRoutes {
             guard orHistory, StreamSettings(of: queue, in: topology).role == .history else {
                 throw HTTPError(.badRequest, message: "queue '\(name)' is not a stream")
             }
-            guard topology.isEnabled(.streamCopies) else {
-                throw StreamBackupFailure.needsUpgrade.response(about: queue)
-            }
             return queue
         }
     }
@@ -134,8 +131,6 @@ extension StreamBackupFailure {
         case .alarm(let reason): HTTPError(.serviceUnavailable, message: "publishers are blocked: \(reason)")
         case .conflict:
             HTTPError(.conflict, message: "\(name) has received other messages at the backup's offsets; delete it")
-        case .needsUpgrade:
-            HTTPError(.badRequest, message: "\(name) needs the feature stream_copies; upgrade all nodes first")
         case .tooLarge(let limit):
             HTTPError(.badRequest, message: "a message of \(name) is larger than max_message_size (\(limit) bytes)")
         }

@@ -5,7 +5,7 @@ import Hummingbird
 package struct ChannelView: ResponseCodable, Sendable {
     package struct Connection: Codable, Hashable, Sendable {
         package var name: String
-        /// The client's address; nil from an older release.
+        /// The client's address.
         package var peer_host: String?
         package var peer_port: Int?
     }
@@ -15,15 +15,14 @@ package struct ChannelView: ResponseCodable, Sendable {
     package var node: String
     package var user: String
     package var vhost: String
-    /// The connection's protocol; nil from an older release.
-    package var `protocol`: String?
+    package var `protocol`: String
     package var state: String
     package var confirm: Bool
     package var transactional: Bool
-    /// The publishes in the channel's open transaction; nil from an older release.
+    /// The publishes in the channel's open transaction.
     package var messages_uncommitted: Int?
     package var acks_uncommitted: Int?
-    /// A copy of `user`; nil from an older release.
+    /// A copy of `user`.
     package var user_who_performed_action: String?
     /// Consumers are listed only in the response about a single channel.
     package var consumer_details: [ConsumerView]?

@@ -11,9 +11,6 @@ import Topology
 struct Clients {
     let view: NodeView
 
-    /// Releases that report no protocol for channels and consumers support only AMQP 0-9-1.
-    private static let defaultProtocolName = "AMQP 0-9-1"
-
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("connections") { request, context in
             try await view.sampled(.connection, for: request) { _ in try await connections(context.principal) }
@@ -82,36 +79,19 @@ struct Clients {
                 connection: connection.name, node: connection.node, reason: reason ?? "Closed via management plugin"))
     }
 
-    // Each node applies the filter to its own clients. A node of an older release ignores it and answers with all its
-    // clients, so the answers are filtered again.
-
     func connections(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConnectionView] {
         guard let filter = principal.restricting(filter) else { return [] }
-        return try await view.askAllNodes(ConnectionsRequest(filter: filter)).joined().filter {
-            filter.matches(connection: $0.name, vhost: $0.vhost, user: $0.user)
-        }
+        return Array(try await view.askAllNodes(ConnectionsRequest(filter: filter)).joined())
     }
 
     func channels(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ChannelView] {
         guard let filter = principal.restricting(filter) else { return [] }
-        var views = try await view.askAllNodes(ChannelsRequest(filter: filter)).joined().filter {
-            filter.matches(connection: $0.connection_details.name, vhost: $0.vhost, user: $0.user)
-        }
-        for index in views.indices where views[index].protocol == nil {
-            views[index].protocol = Clients.defaultProtocolName
-        }
-        return views
+        return Array(try await view.askAllNodes(ChannelsRequest(filter: filter)).joined())
     }
 
     func consumers(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConsumerView] {
         guard let filter = principal.restricting(filter) else { return [] }
-        var views = try await view.askAllNodes(ConsumersRequest(filter: filter)).joined().filter {
-            filter.matches(
-                connection: $0.channel_details.connection_name, vhost: $0.queue.vhost, user: $0.channel_details.user)
-        }
-        for index in views.indices where views[index].protocol == nil {
-            views[index].protocol = Clients.defaultProtocolName
-        }
+        let views = Array(try await view.askAllNodes(ConsumersRequest(filter: filter)).joined())
         let topology = try await view.read { $0.topology }
         // Only a queue knows which of its consumers is the single active one.
         let groups = views.map {
@@ -137,7 +117,7 @@ extension Principal {
         return ClientFilter(connection: filter.connection, vhost: filter.vhost, user: name)
     }
 
-    /// Whether the user may see a consumer. Older releases do not report the consumer's user.
+    /// Whether the user may see a consumer.
     func sees(_ consumer: ConsumerView) -> Bool {
         isMonitorOrAdmin || consumer.channel_details.user.map(isNamed) ?? false
     }
@@ -146,13 +126,12 @@ extension Principal {
 struct ConnectionsRequest: NodeRequest {
     static let name = "connections"
 
-    /// Older releases send no filter.
-    var filter: ClientFilter?
+    var filter: ClientFilter
 
     func answer(_ view: NodeView) async throws -> [ConnectionView] {
         let node = try await view.read { Nodes.name(of: $0.nodeID, in: $0.topology) }
         let clock = WallClock()
-        return try await view.collect { $0.connectionSnapshots(filter ?? ClientFilter()) }.map { connection in
+        return try await view.collect { $0.connectionSnapshots(filter) }.map { connection in
             var view = ConnectionView(connection, node: node)
             view.connected_at = clock.microseconds(at: connection.connectedAt) / 1_000
             return view
@@ -163,12 +142,11 @@ struct ConnectionsRequest: NodeRequest {
 struct ChannelsRequest: NodeRequest {
     static let name = "channels"
 
-    /// Older releases send no filter.
-    var filter: ClientFilter?
+    var filter: ClientFilter
 
     func answer(_ view: NodeView) async throws -> [ChannelView] {
         let node = try await view.read { Nodes.name(of: $0.nodeID, in: $0.topology) }
-        let channels = try await view.collect { $0.channelSnapshots(filter ?? ClientFilter()) }
+        let channels = try await view.collect { $0.channelSnapshots(filter) }
         return channels.map { ChannelView($0, node: node) }
     }
 }
@@ -176,9 +154,8 @@ struct ChannelsRequest: NodeRequest {
 struct ConsumersRequest: NodeRequest {
     static let name = "consumers"
 
-    /// The queue to report on; nil for all. Older releases ignore it and return all consumers.
+    /// The queue to report on; nil for all.
     var queue: ConsumerView.Queue?
-    /// Older releases send no filter.
     var filter: ClientFilter?
 
     func answer(_ view: NodeView) async throws -> [ConsumerView] {
@@ -198,13 +175,13 @@ struct CloseConnectionRequest: NodeRequest {
     static let name = "close-connection"
 
     var connection: String
-    /// The connection's node, since names are unique only per node. Older releases send nil, which means all nodes.
-    var node: String?
+    /// The connection's node, since names are unique only per node.
+    var node: String
     var reason: String
 
     func answer(_ view: NodeView) async throws -> Bool {
         try await view.read { [connection, node, reason] broker in
-            guard node.map({ $0 == Nodes.name(of: broker.nodeID, in: broker.topology) }) ?? true else { return true }
+            guard node == Nodes.name(of: broker.nodeID, in: broker.topology) else { return true }
             _ = broker.mapLoops { $0.closeConnections(named: connection, reason: reason) }
             return true
         }
@@ -237,7 +214,7 @@ package struct ConnectionView: ResponseCodable, Sendable {
     package var send_oct: UInt64
     package var client_properties: JSON
     package var user_provided_name: String?
-    /// A copy of `user`; nil from an older release.
+    /// A copy of `user`.
     package var user_who_performed_action: String?
     package var mqtt: MQTTClientView?
     /// Only AMQP 1.0 clients have a container ID.

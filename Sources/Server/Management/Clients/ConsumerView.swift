@@ -20,7 +20,7 @@ package struct ConsumerView: ResponseCodable, Sendable {
         package var connection_name: String
         package var node: String
         package var user: String?
-        /// The client's address; nil from an older release.
+        /// The client's address.
         package var peer_host: String?
         package var peer_port: Int?
         package var user_provided_name: String?
@@ -40,8 +40,7 @@ package struct ConsumerView: ResponseCodable, Sendable {
     package var consumer_tag: String
     package var queue: Queue
     package var channel_details: Channel
-    /// The connection's protocol; nil from an older release.
-    package var `protocol`: String?
+    package var `protocol`: String
     package var ack_required: Bool
     package var exclusive: Bool
     package var prefetch_count: Int
@@ -51,11 +50,9 @@ package struct ConsumerView: ResponseCodable, Sendable {
     package var activity_status: String
     /// Identifies the consumer at a queue with a single active consumer, where tags need not be unique.
     package var consumer_id: String?
-    /// Older releases do not report the arguments.
     package var arguments: JSON?
-    /// The acknowledgement timeout in milliseconds, 0 for none; nil from an older release.
+    /// The acknowledgement timeout in milliseconds, 0 for none.
     package var consumer_timeout: UInt64?
-    /// Older releases report neither the unacknowledged count nor `ack_rate`.
     package var messages_unacknowledged: Int?
     /// Acknowledgements per second.
     package var ack_rate: Double?

@@ -20,7 +20,7 @@ struct Protocols {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/protocols") { _, context -> [ProtocolView] in
             try context.principal.checkMonitor()
-            let parts = try await view.askAllNodes(TotalsRequest()).flatMap(\.byProtocol)
+            let parts = try await view.askAllNodes(TotalsRequest()).flatMap(\.protocols)
             return Dictionary(grouping: parts, by: \.name).sorted { $0.key < $1.key }.map { name, parts in
                 let statistics = JSON(summing: parts.flatMap(\.messages))
                 return ProtocolView(
@@ -38,17 +38,6 @@ struct ProtocolTotals: Codable, Sendable {
     var connections: Int
     var consumers: Int
     var messages: [CountWithRate]
-}
-
-extension NodeTotals {
-    /// A node of an older release serves only AMQP 0-9-1.
-    fileprivate var byProtocol: [ProtocolTotals] {
-        protocols ?? [
-            ProtocolTotals(
-                name: ClientProtocol.amqp091.rawValue, connections: connections, consumers: consumers,
-                messages: messages)
-        ]
-    }
 }
 
 extension NodeBroker {

@@ -13,14 +13,18 @@ struct FeatureFlags {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("feature-flags") { _, _ in
             try await view.read { broker in
-                ClusterFeature.allCases.map { FeatureFlagView($0, broker.topology) }
+                FeatureFlagView.permanentNames.map {
+                    FeatureFlagView(
+                        $0, "Needed before a node serves clients", isEnabled: broker.topology.hasReachedFloor)
+                }
+                    + ClusterFeature.allCases.map { FeatureFlagView($0, broker.topology) }
                     + FeatureFlagView.compatibilityFlags
             }
         }
         group.put("feature-flags/:name/enable") { _, context in
             try context.principal.checkAdministrator()
             let name = try context.part("name")
-            if FeatureFlagView.compatibilityFlags.contains(where: { $0.name == name }) {
+            if (FeatureFlagView.permanentNames + FeatureFlagView.compatibilityFlags.map(\.name)).contains(name) {
                 return Response(status: .noContent)
             }
             guard let feature = ClusterFeature(rawValue: name) else { throw HTTPError(.notFound) }
@@ -47,20 +51,29 @@ package struct FeatureFlagView: ResponseEncodable {
     package var doc_url = ""
 
     package init(_ feature: ClusterFeature, _ topology: Topology) {
-        name = feature.rawValue
-        desc = feature.summary
-        state = topology.isEnabled(feature) ? "enabled" : "disabled"
+        self.init(feature.rawValue, feature.summary, isEnabled: topology.isEnabled(feature))
     }
 
-    private init(compatibilityFlag name: String, _ summary: String) {
-        self.name = name
-        desc = summary
-        state = "enabled"
+    init(_ name: String, _ summary: String, isEnabled: Bool = true) {
+        (self.name, desc, state) = (name, summary, isEnabled ? "enabled" : "disabled")
     }
 
     /// RabbitMQ's flags that libraries such as NServiceBus check to decide whether a broker is new enough.
     static let compatibilityFlags = [
-        FeatureFlagView(compatibilityFlag: "quorum_queue", "Queues of type quorum"),
-        FeatureFlagView(compatibilityFlag: "stream_queue", "Queues of type stream"),
+        FeatureFlagView("quorum_queue", "Queues of type quorum"),
+        FeatureFlagView("stream_queue", "Queues of type stream"),
     ]
+
+    /// The flags up to `FeatureLevel.floor`. Scripts and `warren migrate` of 0.5.0 look for them.
+    static let permanentNames = """
+        cluster_membership password_hashing_algorithms cluster_wide_listings message_tracing metadata_requests_once
+        returning_data_directories queue_rules_2 queue_rules_3 local_random_exchanges recent_history_exchanges
+        queue_types conditional_metadata_changes queue_rules_4 partial_partition_handling data_directory_histories
+        queue_rules_5 paused_deliveries classic_policies_for_untyped_queues virtual_host_history streams
+        shovels_and_federation mqtt amqp_1_0 queue_rules_6 classic_defaults_for_untyped_queues
+        fenced_queue_deletions lost_stream_ranges stream_copies shared_log_segments static_shovels mqtt_store_2
+        topic_selectors work_queues single_messages zones large_clusters cluster_epochs joining_replicas
+        fitting_insertions early_vote_requests spools_for_silent_nodes queue_rules_7 queue_rules_8 shared_spools
+        key_ceilings selection_by_first_death
+        """.split(whereSeparator: \.isWhitespace).map(String.init)
 }

@@ -69,10 +69,7 @@ struct RemovalCheck {
                 record.replicas.allSatisfy({ removal.record.replica(on: $0.node) != nil || !$0.isLeaving })
             else { continue }
             let (id, revision) = (record.id, record.membershipRevision)
-            try await view.propose { broker -> TopologyCommand in
-                broker.topology.isEnabled(.joiningReplicas)
-                    ? .releaseLeavingMembers(id, revision: revision) : .queueMembersSettled(id, revision: revision)
-            }.check()
+            try await view.propose { _ in .releaseLeavingMembers(id, revision: revision) }.check()
         }
     }
 }

@@ -69,16 +69,12 @@ package struct BootDefinitions: Sendable {
     ) async throws {
         let importer = DefinitionsImport(view: view, skipsUnsupported: skipsUnsupported)
         let start = ContinuousClock.now
-        let hasLinks = !definitions.links.isEmpty
         while true {
             let isImporter = try await view.read { broker -> Bool? in
                 guard broker.loadsDefinitions == true, !broker.topology.isBootstrapped else {
                     return broker.loadsDefinitions
                 }
-                // Shovels and federation would be imported paused until all nodes connect and enable the feature.
-                let isComplete =
-                    broker.topology.nodes.count >= nodes && (!hasLinks || broker.topology.isEnabled(.links))
-                    && !broker.awaitsZones()
+                let isComplete = broker.topology.nodes.count >= nodes && !broker.awaitsPeers()
                 return isComplete || ContinuousClock.now > start + BootDefinitions.clusterTimeout ? true : nil
             }
             do {

@@ -235,11 +235,10 @@ struct ReportRequest: NodeRequest {
     }
 
     var report: Data
-    /// Older releases neither send nor read the origin.
     var origin: Origin?
     /// The sender is omitted while its metrics history is empty.
     var sender: Sender?
-    /// The sender's encoded `FailoverLog`. Older releases ignore this field and the next.
+    /// The sender's encoded `FailoverLog`.
     var failovers: Data?
     /// The sender's ID, if it has just started and asks the other nodes for their failover logs and history extents.
     var starting: UInt16?

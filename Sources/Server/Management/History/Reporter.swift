@@ -87,7 +87,6 @@ struct Reporter: Sendable {
         let before = virtualHosts
         virtualHosts = [:]
         for (name, traffic) in reading.loops.flatMap(\.virtualHosts) { virtualHosts[name, default: .init()] += traffic }
-        guard reading.topology.isEnabled(.virtualHostHistory) else { return [] }
         return virtualHosts.compactMap { name, now in
             let earlier = before[name] ?? VirtualHostTraffic()
             guard now != earlier else { return nil }

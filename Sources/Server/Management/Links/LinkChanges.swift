@@ -84,9 +84,6 @@ struct LinkChanges {
             guard topology.virtualHost(id.vhost) != nil else {
                 return (keepCommands, "has no effect, because the virtual host does not exist")
             }
-            guard topology.isEnabled(.links) else {
-                return (keepCommands, "stays paused until all nodes are upgraded and it is resumed")
-            }
             if let storedLink, storedLink.parameter == nil {
                 let note = "stays paused, because it was stored before this cluster could run it; resume it to start it"
                 return (storedLink.value == link.value ? [] : keepCommands, id.component == .upstreamSet ? nil : note)
@@ -130,12 +127,6 @@ struct LinkChanges {
             if let user = uri.user, uri.password == nil, !principal.isStoredUser(user), !principal.isAdministrator {
                 throw Refusals.validationFailed("a URI that names another user needs that user's password")
             }
-        }
-        guard topology.isEnabled(.links) else {
-            throw HTTPError(
-                .badRequest,
-                message: "upgrade all nodes first: '\(ClusterFeature.links.rawValue)' needs every node, and some have "
-                    + "not reported support for it")
         }
     }
 

@@ -65,7 +65,7 @@ struct ShovelRoutes {
         for shovel in shovels where !shovel.isPaused {
             positions[shovel.id] = shovel.parameter.flatMap { StoredShovel($0, in: topology)?.localPosition }
         }
-        guard !positions.isEmpty, topology.isEnabled(.lostStreamRanges) else { return [:] }
+        guard !positions.isEmpty else { return [:] }
         let holdings = try await view.streamHoldings(of: Array(Set(positions.values.map { $0.source.group })))
         return positions.compactMapValues { position -> String? in
             let offset = position.offset

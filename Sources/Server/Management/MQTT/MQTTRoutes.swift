@@ -153,9 +153,6 @@ struct MQTTRoutes {
 
     private func sessions(in store: MQTTStorePath, _ selection: SessionSelection) async throws -> Page<MQTTSessionView>
     {
-        if selection.order == .mostBytes, try await !view.read({ $0.topology.isEnabled(.mqttStore2) }) {
-            throw HTTPError(.badRequest, message: "sessions can be sorted by queued_bytes once all nodes are upgraded")
-        }
         guard case .sessions(let sessions, let matching) = try await store.ask(.sessions(selection)) else {
             return Page(items: [], matching: 0)
         }
@@ -171,9 +168,7 @@ struct MQTTRoutes {
 
     /// Returns the number of removed messages. Each command is limited to a few milliseconds of work.
     private func clearRetained(in store: MQTTStorePath, _ filter: Bytes) async throws -> Int {
-        let clearsInParts = try await view.read { $0.topology.isEnabled(.mqttStore2) }
-        var command: MQTTStoreCommand =
-            clearsInParts ? .clearRetainedPart(filter: filter, below: nil) : .clearRetained(filter: filter)
+        var command = MQTTStoreCommand.clearRetainedPart(filter: filter, below: nil)
         var total = 0
         while true {
             switch try await change(store, command) {

@@ -49,12 +49,6 @@ struct ChangeRequest {
 }
 
 extension NodeView {
-    private func canEditMessages() async throws -> Bool {
-        if try await read({ $0.topology.isEnabled(.singleMessages) }) { return true }
-        try? await refresh()
-        return try await read { $0.topology.isEnabled(.singleMessages) }
-    }
-
     /// Finds the path's queue and checks the user's permission on it. For a stream, only `.write` is accepted.
     func editableQueue(_ kind: PermissionKind, _ context: ManagementContext) async throws -> QueueRecord {
         let name = try context.name("name")
@@ -66,9 +60,6 @@ extension NodeView {
         }
         guard queue.type != .stream || kind == .write else {
             throw HTTPError(.badRequest, message: "messages cannot be taken out of stream '\(name)'")
-        }
-        guard try await canEditMessages() else {
-            throw HTTPError(.badRequest, message: ClusterFeature.singleMessages.upgradeAdvice)
         }
         return queue
     }

@@ -19,7 +19,7 @@ struct MessageBrowser {
     /// Returns up to `limit` selected messages by ascending ID. The page also ends at its size limit and soon after
     /// `deadline`, so it can be empty although `next` is set. It always makes progress.
     ///
-    /// - Throws: 400 for a stream or a leader of an older release, 404 for a deleted queue, 503 without progress.
+    /// - Throws: 400 for a stream, 404 for a deleted queue, 503 without progress.
     func page(
         of queue: QueueRecord, _ selection: MessageSelection, limit: Int, withBodies: Bool, deadline: Instant
     ) async throws -> BrowsedPage {
@@ -31,9 +31,6 @@ struct MessageBrowser {
     ) async throws -> BrowsedPage {
         guard queue.type != .stream else {
             throw HTTPError(.badRequest, message: "'\(queue.name)' is a stream, whose messages are read by offset")
-        }
-        if selection.usesFirstDeath, try await view.read({ !$0.topology.isEnabled(.firstDeaths) }) {
-            throw HTTPError(.badRequest, message: ClusterFeature.firstDeaths.upgradeAdvice)
         }
         var scan = LeaderScan(queue: queue.group, selection: selection, goal: goal, limit: limit)
         var page = try await run(scan, retryingUntil: .now + NodeView.changeTimeout)
@@ -74,8 +71,7 @@ struct MessageBrowser {
             let leader = broker.leader(of: group).node.flatMap { broker.isUp($0) ? $0 : nil }
             guard let node = leader ?? queue.members.filter({ broker.isUp($0) }).randomElement(), node != broker.nodeID
             else { return nil }
-            if broker.queues.canBrowse(at: node) { return node }
-            throw HTTPError(.badRequest, message: ClusterFeature.singleMessages.upgradeAdvice)
+            return node
         }
     }
 }

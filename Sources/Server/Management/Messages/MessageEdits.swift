@@ -118,7 +118,7 @@ struct MessageEdits {
         let needsPages = try await view.read { broker in
             let topology = broker.topology
             guard let queue = topology.queue(name, vhost: vhost) else { return false }
-            let drops = topology.isEnabled(.fittingInsertions) && MoveTarget(queue, in: topology).drops
+            let drops = MoveTarget(queue, in: topology).drops
             return topology.guardsCopiesInTransit(of: queue) || action == .makeReady && (drops || queue.isDelayQueue)
         }
         guard needsPages else { return false }

@@ -164,8 +164,7 @@ struct MessageImports {
         case .alarm(let reason): throw HTTPError(.serviceUnavailable, message: "publishers are blocked: \(reason)")
         case .unknown:
             throw HTTPError(.serviceUnavailable, message: "the queue did not confirm the messages; repeat the request")
-        case .unknownFormat, .tooLarge:
-            throw HTTPError(.badRequest, message: "the queue cannot store a message of this format or size")
+        case .tooLarge: throw HTTPError(.badRequest, message: "the queue cannot store a message of this size")
         }
     }
 }

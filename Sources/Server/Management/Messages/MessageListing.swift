@@ -51,7 +51,7 @@ struct MessageListing {
     }
 
     mutating func answer(until deadline: Instant) async throws -> BrowseRoutes.Answer {
-        if order == "place" { try await selection.preferDeliveryOrder(browser.view) }
+        if order == "place" { selection.preferDeliveryOrder() }
         var answer = order == "delivery" ? try await listNextDeliveries() : try await listSelected(until: deadline)
         if !consumerByIndex.isEmpty {
             let tags = try await browser.view.askAllNodes(ConsumerTagsRequest(vhost: queue.vhost, queue: queue.name))

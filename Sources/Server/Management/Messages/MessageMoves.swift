@@ -21,7 +21,7 @@ struct MessageMoves {
             let goal = try goal(of: changeRequest, context)
             let queue = try await view.editableQueue(.read, context)
             var selection = try MessageSelection(changeRequest.json)
-            if selection.count == nil { try await selection.preferDeliveryOrder(view) }
+            if selection.count == nil { selection.preferDeliveryOrder() }
             let change = SelectedChange(
                 view: view, queue: queue, selection: selection, isDryRun: changeRequest.isDryRun, context: context)
             return try await view.lanes.moves.run { try await SelectedMove(change: change, goal: goal).run() }

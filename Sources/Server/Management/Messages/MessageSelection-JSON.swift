@@ -41,9 +41,8 @@ extension MessageSelection {
 
     /// Orders each replacement message at the queue position of the message that it replaced. A selection with IDs or a
     /// cursor keeps its order, because it would otherwise select other messages.
-    mutating func preferDeliveryOrder(_ view: NodeView) async throws {
-        guard after.rawValue == 0, ids == nil else { return }
-        isByPlace = try await view.read { $0.topology.isEnabled(.browsingInDeliveryOrder) }
+    mutating func preferDeliveryOrder() {
+        if after.rawValue == 0, ids == nil { isByPlace = true }
     }
 
     /// The `after` of the request that follows a page.

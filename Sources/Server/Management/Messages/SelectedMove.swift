@@ -74,13 +74,11 @@ struct SelectedMove {
         _ report: inout ChangeReport
     ) -> [Candidate] {
         messages.sortedByPlace().compactMap { message in
-            guard var moving = MovingMessage(message.envelope, id: message.id, delay: message.delay, to: queue, address)
+            guard let moving = MovingMessage(message.envelope, id: message.id, delay: message.delay, to: queue, address)
             else {
                 report.skip([message.id], reason)
                 return nil
             }
-            moving.receipt = MoveReceipt(
-                id: message.id, publishedAt: message.publishedAt, checksum: message.checksum, from: source)
             return (message, moving)
         }
     }

@@ -112,7 +112,7 @@ struct Nodes {
 package struct NodeOwnStatistics: Codable, Sendable {
     package struct Header: Codable, Sendable {
         var name: String
-        /// The node's configured number. Older releases omit it.
+        /// The node's configured number.
         package var id: UInt16?
         var configuration_faults: [ConfigurationFault]?
     }

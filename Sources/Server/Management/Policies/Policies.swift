@@ -65,12 +65,7 @@ struct Policies {
             return broker.topology.policy(target.kind, target.name, vhost: target.vhost) == nil
         }
         if let problem = record.problem { throw Refusals.validationFailed(problem) }
-        try await view.propose { broker in
-            if let feature = record.feature, !broker.topology.isEnabled(feature) {
-                throw Refusals.validationFailed(feature.upgradeAdvice)
-            }
-            return .putPolicy(record)
-        }.check()
+        try await view.propose { _ in .putPolicy(record) }.check()
         return .changed(isNew: isNew, warnings: record.warnings.map { "policy '\(record.name)': \($0)" }, context)
     }
 

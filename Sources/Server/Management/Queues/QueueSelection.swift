@@ -67,7 +67,6 @@ struct QueueSelection {
         let localNode = try await view.read { $0.nodeID }
         guard let request = QueueRanksRequest(fields: fields, asker: localNode) else { return nil }
         let needsPeers = fields.contains(["consumers"]) || !items.haveMember(localNode)
-        guard !needsPeers || topology.isEnabled(.largeClusters) else { return nil }
         // No node ranks a queue without a leader. Reading every queue does, but takes too long if there are many.
         if needsPeers, items.count < ScanLanes.minQueueCount, try await view.read({ $0.mayHaveLeaderlessQueues }) {
             return nil

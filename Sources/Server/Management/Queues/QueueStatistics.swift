@@ -11,7 +11,7 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// The queue statistics that only nodes with a replica know. Older releases may omit the optional fields.
+/// The queue statistics that only nodes with a replica know.
 struct QueueStatistics: Codable, Sendable {
     var group: UInt64
     var messages_ready: Int

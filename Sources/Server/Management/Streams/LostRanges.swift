@@ -34,9 +34,6 @@ struct LostRanges {
         guard record.type == .stream || StreamSettings(of: record, in: topology).role == .history else {
             throw HTTPError(.badRequest, message: "queue '\(record.name)' is not a stream and has no history")
         }
-        guard topology.isEnabled(.lostStreamRanges) else {
-            throw HTTPError(.conflict, message: "messages can be given up only after all nodes have been upgraded")
-        }
         let parts = try await view.streamHoldings(of: [record.group])[record.group] ?? []
         if let silentReplica = record.replicas.first(where: { replica in
             !parts.contains { $0.node == replica.node.rawValue }

@@ -170,8 +170,6 @@ struct Replays {
         case .alarm(let reason): return (messages.count, "publishers are blocked: \(reason)")
         case .unknown:
             throw HTTPError(.serviceUnavailable, message: "queue '\(queue.name)' did not confirm the messages")
-        case .unknownFormat(let format):
-            throw HTTPError(.badRequest, message: "a message has the unknown format \(format)")
         case .tooLarge(let limit):
             throw HTTPError(.badRequest, message: "a message is larger than max_message_size (\(limit) bytes)")
         }

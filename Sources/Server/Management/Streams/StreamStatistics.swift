@@ -59,7 +59,7 @@ struct StreamsRequest: NodeRequest {
         /// The lag of each consumer, except for those that wait to become the single active consumer.
         var lags: [UInt64] = []
         var missing: UInt64 = 0
-        /// The first few ranges of the missing messages. Release 0.2.0 does not report them.
+        /// The first few ranges of the missing messages.
         var missingOffsets: [Range<UInt64>]?
     }
 

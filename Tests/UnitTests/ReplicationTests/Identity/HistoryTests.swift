@@ -98,7 +98,6 @@ import Topology
 
     @Test func copiedSingleNodeDirectoryWaitsForNewlyConfiguredPeers() {
         let nodes = ToyNodes()
-        for node in ToyNodes.nodes { nodes.levels[node] = .newest }
         for shard in nodes.shards { shard.createMetadataGroup(members: [ToyNodes.members[0]], now: nodes.now) }
         nodes.cut(one)
         nodes.advance(milliseconds: 100)

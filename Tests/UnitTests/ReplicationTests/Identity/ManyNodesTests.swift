@@ -10,7 +10,6 @@ import Topology
     private func nineNodes() -> ToyNodes {
         let nodes = ToyNodes.registered()
         for number in UInt16(4)...9 {
-            nodes.levels[NodeID(number)] = .newest
             let node = nodes.addNode()
             nodes.advance(milliseconds: 200)
             // The new node knows its later peers only now that it has the metadata.
@@ -81,7 +80,6 @@ import Topology
         let others = try learners(of: nodes)
         let copy = nodes[others[0].rawValue]
         nodes.cut(copy.node)
-        nodes.levels[NodeID(10)] = .newest
         let newcomer = nodes.addNode()
         nodes.advance(milliseconds: 600)
         nodes.cut(newcomer)

@@ -25,7 +25,7 @@ import Topology
             after[1].rollbacks.verdict(on: peerIdentity(2), positionAtStartup: startupPosition(frame: 50)) == .welcome)
         #expect(
             after[1].rollbacks.verdict(on: peerIdentity(2), positionAtStartup: startupPosition(frame: 49))
-                == .isRolledBackButNeeded)
+                == .awaitsStartHistories)
     }
 
     @Test func earlierIncarnationIsReportedAsStale() {
@@ -41,12 +41,12 @@ import Topology
         nodes[1].rollbacks.heard(peerIdentity(1), frame: 50)
         #expect(
             nodes[1].rollbacks.verdict(
-                on: peerIdentity(2), positionAtStartup: startupPosition(frame: 49), knowing: .newest)
+                on: peerIdentity(2), positionAtStartup: startupPosition(frame: 49))
                 == .awaitsStartHistories)
         #expect(nodes[1].rollbacks.suspects(peerIdentity(2)))
         nodes[1].rollbacks.accepted(peerIdentity(2))
         #expect(!nodes[1].rollbacks.suspects(peerIdentity(2)))
-        #expect(nodes[1].rollbacks.verdict(on: peerIdentity(2), positionAtStartup: nil, knowing: .newest) == .welcome)
+        #expect(nodes[1].rollbacks.verdict(on: peerIdentity(2), positionAtStartup: nil) == .welcome)
     }
 
     @Test func nodeRefusedByPeerStepsDownAndIsNotReady() {

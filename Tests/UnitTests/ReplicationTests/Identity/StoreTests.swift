@@ -67,6 +67,7 @@ import Topology
             nodes[1].rollbacks.verdict(
                 on: next, positionAtStartup: StartupLogPosition(incarnation: Incarnation(1), frame: 50))
                 == .welcome)
+        nodes[1].rollbacks.noteRollback(next)
         #expect(
             nodes[1].rollbacks.verdict(
                 on: next, positionAtStartup: StartupLogPosition(incarnation: Incarnation(1), frame: 49))
@@ -123,7 +124,7 @@ import Topology
         let next = PeerIdentity(node: NodeID(2), directoryID: old.directoryID, incarnation: Incarnation(2))
         nodes[1].rollbacks.heard(old, frame: 50)
         let positionAtStartup = StartupLogPosition(incarnation: Incarnation(1), frame: 49)
-        #expect(nodes[1].rollbacks.verdict(on: next, positionAtStartup: positionAtStartup) == .isRolledBackButNeeded)
+        #expect(nodes[1].rollbacks.verdict(on: next, positionAtStartup: positionAtStartup) == .awaitsStartHistories)
         let applied = nodes[1].topologyApplied
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "w")), now: nodes.now)
         nodes.advance(milliseconds: 100)

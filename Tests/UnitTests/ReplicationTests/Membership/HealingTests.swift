@@ -11,8 +11,7 @@ import Topology
         configuration.healing.after = after
         configuration.healing.concurrency = 1
         let nodes = ToyNodes.registered(configuration, zones: zones.map(String.init))
-        for number in 4...zones.count {
-            nodes.levels[NodeID(UInt16(number))] = .newest
+        for _ in 4...zones.count {
             _ = nodes.addNode()
             nodes.advance(milliseconds: 300)
         }

@@ -53,7 +53,7 @@ import Topology
         nodes.advance(milliseconds: 300)
         declare("while it was away", nodes)
         nodes.heal(MemberTests.lost)
-        nodes.advance(milliseconds: 500)
+        nodes.advance(milliseconds: 3_000)
         let groups = [GroupID.topology, queue, try group("while it was away", nodes)]
         for group in groups {
             #expect(voters(group, nodes) == Array(repeating: MemberTests.after, count: 3), "\(group)")
@@ -119,7 +119,7 @@ import Topology
         let old = try #require(nodes.identities[MemberTests.lost])
         nodes.loseDisk(of: MemberTests.lost, newStore: MemberTests.newStore)
         nodes.heal(MemberTests.lost)
-        nodes.advance(milliseconds: 500)
+        nodes.advance(milliseconds: 3_000)
         nodes.cut(MemberTests.lost)
         nodes[1].peerLinkUp(old, now: nodes.now)
         #expect(nodes[1].topology.isRetired(old.directoryID, of: old.node))
@@ -183,7 +183,7 @@ import Topology
                 nodes[1].inspector.configurations(of: group).last?.descriptor.member(MemberTests.lost)?.role == .learner
             }
         }
-        #expect((60...64).contains(learners()))
+        #expect((60...64).contains(learners()), "\(nodes.events[NodeID(1)]?.suffix(4))")
         nodes.advance(milliseconds: 6_000)
         #expect(learners() == 70)
         nodes.release(MemberTests.lost)
@@ -282,11 +282,6 @@ import Topology
             UnverifiedLogRange(transferredThrough: LogIndex(0x0102), lostThrough: LogIndex(3)))
         #expect(plainMetadata.encoded().toArray() == [3, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0])
         #expect(try ReplicaMetadata(decoding: plainMetadata.encoded()) == plainMetadata)
-        // Earlier format versions do not distinguish a transfer from a loss.
-        let old = ReplicaMetadata(
-            UnverifiedLogRange(transferredThrough: LogIndex(0x0102), lostThrough: LogIndex(0x0102)))
-        #expect(try ReplicaMetadata(decoding: Bytes([1, 2, 1, 0, 0, 0, 0, 0, 0])) == old)
-        #expect(try ReplicaMetadata(decoding: Bytes([2, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0])) == old)
     }
 
     /// A stored configuration is valid if the log has its entry or a snapshot covers it.

@@ -12,7 +12,6 @@ import Topology
     /// Four nodes, and a queue on the first three.
     private func cluster() throws -> (nodes: ToyNodes, queue: GroupID) {
         let nodes = ToyNodes()
-        for node in UInt16(1)...4 { nodes.levels[NodeID(node)] = .newest }
         nodes.found()
         nodes.advance(milliseconds: 50)
         for node in ToyNodes.nodes {

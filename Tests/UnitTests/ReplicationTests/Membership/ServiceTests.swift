@@ -24,9 +24,8 @@ import Topology
     private static let newStore = StoreID(high: 8, low: 2)
 
     /// All nodes are ready, and have one queue.
-    private func makeCluster(levels: FeatureLevel = .first) -> ToyNodes {
+    private func makeCluster() -> ToyNodes {
         let nodes = ToyNodes()
-        for node in ToyNodes.nodes { nodes.levels[node] = levels }
         nodes.found()
         nodes.advance(milliseconds: 50)
         for node in ToyNodes.nodes { announce(node, nodes) }
@@ -97,13 +96,13 @@ import Topology
         #expect(nodes[2].readiness.serviceBlockingReason == .refilling(progress))
         #expect(nodes[1].readiness.serviceBlockingReason == nil)
         _ = nodes[1].propose(.deleteQueue(vhost: "v", name: "alone", expected: nil), now: nodes.now)
-        nodes.runUntilIdle()
+        nodes.advance(milliseconds: 100)
         #expect(nodes[2].readiness.serviceBlockingReason == nil)
     }
 
     /// The existing replicas keep the queue until the new replica has caught up.
     @Test func nodeReceivingNewReplicasStaysReady() throws {
-        let nodes = makeCluster(levels: .newest)
+        let nodes = makeCluster()
         let two = QueuePlacement.quorum(members: [NodeID(1), NodeID(2)], preferredLeader: NodeID(1))
         let queue = try #require(nodes.declareQueue("two", placement: two))
         nodes.advance(milliseconds: 50)

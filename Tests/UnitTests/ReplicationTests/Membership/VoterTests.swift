@@ -12,7 +12,6 @@ import Topology
         var configuration = ShardConfiguration()
         configuration.voterReplacementDelay = .seconds(1)
         let nodes = ToyNodes.registered(configuration)
-        nodes.levels[NodeID(4)] = .newest
         _ = nodes.addNode()
         nodes.advance(milliseconds: 300)
         return nodes
@@ -39,9 +38,8 @@ import Topology
         #expect(nodes[2].topology.node(NodeID(4)) != nil && nodes[2].peerNodes.contains(NodeID(4)))
     }
 
-    @Test func noNodeIsAdmittedJustBeforeTheFeatureLevelRises() {
+    @Test func noNodeIsAdmittedBelowTheFloor() {
         let nodes = ToyNodes(ShardConfiguration())
-        for node in ToyNodes.nodes { nodes.levels[node] = .newest }
         nodes.stalled = Set(ToyNodes.nodes)
         nodes.found()
         #expect(nodes[1].admissionBlockingReason != nil)
@@ -52,7 +50,6 @@ import Topology
 
     @Test func aRolledBackNodeKeepsTheDataThatAQueueElsewhereNeeds() throws {
         let nodes = cluster()
-        nodes.levels[NodeID(5)] = .newest
         let members = [NodeID(3), NodeID(4), nodes.addNode()]
         nodes.advance(milliseconds: 300)
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
@@ -63,6 +60,8 @@ import Topology
         nodes[1].rollbacks.heard(process, frame: 500)
         process.incarnation = Incarnation(2)
         let positionAtStartup = StartupLogPosition(incarnation: Incarnation(1), frame: 1)
+        #expect(nodes[1].rollbacks.verdict(on: process, positionAtStartup: positionAtStartup) == .awaitsStartHistories)
+        nodes[1].rollbacks.noteRollback(process)
         _ = nodes[1].propose(.nodeIncarnation(NodeID(1), nodes[1].incarnation), now: nodes.now)
         #expect(
             nodes[1].rollbacks.verdict(on: process, positionAtStartup: positionAtStartup) == .isRolledBackButNeeded,
@@ -73,7 +72,6 @@ import Topology
         #expect(nodes[1].rollbacks.verdict(on: process, positionAtStartup: positionAtStartup) == .isRolledBackButNeeded)
         // Added replicas have no data yet.
         nodes.cut(NodeID(4))
-        nodes.levels[NodeID(6)] = .newest
         let grown = [NodeID(2)] + members + [nodes.addNode()]
         let queue = try #require(nodes[1].topology.queue("q", vhost: "v"))
         _ = nodes[1].propose(.setQueueMembers(queue.id, grown, preferredLeader: NodeID(3)), now: nodes.now)
@@ -93,7 +91,6 @@ import Topology
 
     @Test func aLearnerWithAnUncommittedPromotionLeavesTheElectionToTheVoters() throws {
         let nodes = cluster()
-        nodes.levels[NodeID(5)] = .newest
         let learner = nodes.addNode()
         nodes.advance(milliseconds: 2_500)
         // Nodes 2 and 3 miss the promotion of node 4.

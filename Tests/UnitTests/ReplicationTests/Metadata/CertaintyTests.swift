@@ -41,7 +41,6 @@ import Topology
     /// The node's copy does not even have the cluster's feature level.
     @Test func nodeWithoutMetadataConfirmsOnlyAfterConnecting() {
         let nodes = ToyNodes()
-        for node in ToyNodes.nodes { nodes.levels[node] = .newest }
         nodes.found(without: NodeID(3))
         nodes.advance(milliseconds: 50)
         nodes.register()
@@ -54,21 +53,6 @@ import Topology
         nodes.advance(milliseconds: 500)
         #expect(nodes.metadataAnswers[request] == true)
         #expect(nodes[3].topology.virtualHost("v") != nil)
-    }
-
-    /// The metadata leader runs a release that does not support the confirmation request.
-    @Test func confirmationIsSkippedWithOlderLeader() {
-        let nodes = ToyNodes()
-        for node in ToyNodes.nodes.dropFirst() { nodes.levels[node] = .newest }
-        nodes.found()
-        nodes.advance(milliseconds: 50)
-        #expect(nodes.topology(of: 1)?.role == .leader)
-        let request = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
-        nodes.runUntilIdle()
-        #expect(nodes.metadataAnswers[request] == true)
-        let others = nodes[3].metadataQueries.awaitFollowers(now: nodes.now)
-        nodes.advance(milliseconds: 50)
-        #expect(nodes.metadataAnswers[others] == true)
     }
 
     @Test func awaitFollowersWaitsOnlyForReachableNodes() {

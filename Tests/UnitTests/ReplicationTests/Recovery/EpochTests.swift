@@ -190,13 +190,13 @@ import Topology
         #expect(nodes.events[one, default: []].contains(.historiesDiverged(from: three)))
     }
 
-    @Test func aReleaseWithoutEpochsIsRefusedAfterARecovery() throws {
+    @Test func aReleaseBelowTheClustersLevelIsRefusedAfterARecovery() throws {
         let (nodes, _) = try recoveringCluster([one])
         for node in ToyNodes.nodes { nodes.heal(node) }
-        nodes.advance(milliseconds: 100)
+        nodes.advance(milliseconds: 1_000)
         let peer = try #require(nodes.identities[two])
         let refusal = PeerAdmission(nodes[1]).refusal(
-            of: peer, positionAtStartup: nil, level: ClusterFeature.zones.level, heard: [], isRolledBack: false)
+            of: peer, positionAtStartup: nil, level: .floor, heard: [], isRolledBack: false)
         #expect(refusal?.code == .retired)
     }
 }

@@ -182,7 +182,7 @@ import Topology
         #expect(nodes.events[NodeID(1)]?.contains(.awaitsSurvivors([NodeID(3)])) == true)
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 2_000)
-        #expect(nodes.topology(of: 1)?.isServing == true)
+        #expect(nodes.topology(of: 1)?.isServing == true, "\(nodes.events)")
     }
 
     /// The survivor with the longest log must lead, so every survivor has to take part.

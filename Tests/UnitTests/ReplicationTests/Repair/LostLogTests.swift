@@ -60,10 +60,12 @@ import Topology
         nodes.advance(milliseconds: 2_000)
     }
 
+    /// The successive values on disk. The record is also rewritten for the start histories.
     private func storedMetadata(_ nodes: ToyNodes) throws -> [LogIndex] {
-        try (nodes.records[NodeID(3)] ?? []).compactMap { record in
-            guard case .configuration(.topology, let bytes) = record else { return nil }
-            return try ReplicaMetadata(decoding: bytes).unverified.lostThrough
+        try (nodes.records[NodeID(3)] ?? []).reduce(into: []) { values, record in
+            guard case .configuration(.topology, let bytes) = record else { return }
+            let value = try ReplicaMetadata(decoding: bytes).unverified.lostThrough
+            if value != values.last { values.append(value) }
         }
     }
 
@@ -248,10 +250,10 @@ import Topology
             UnverifiedLogRange(transferredThrough: snapshot.index), UnverifiedLogRange(lostThrough: snapshot.index),
         ] {
             let (state, ranges) = try restart(unverified)
-            #expect(state.mayVote && state.isLogVerified && ranges == [.none])
+            #expect(state.mayVote && state.isLogVerified && ranges.last == UnverifiedLogRange.none)
         }
         let (state, ranges) = try restart(UnverifiedLogRange(lostThrough: snapshot.index.next))
-        #expect(!state.mayVote && ranges.isEmpty)
+        #expect(!state.mayVote && ranges.allSatisfy { $0.lostThrough == snapshot.index.next })
     }
 
     /// The creation records of the metadata group and its queues are damaged. The metadata snapshot restores the
@@ -446,7 +448,7 @@ import Topology
         nodes.completeDelayedReads()
         nodes.advance(milliseconds: 1_000)
         forceSnapshot(nodes)
-        #expect(before > 1 && marks(3).count > before && !marks(3).contains(false))
+        #expect(before > 1 && marks(3).count > before && !marks(3).contains(false), "\(marks(3))")
         #expect(!marks(1).isEmpty && !marks(1).contains(true))
     }
 }
