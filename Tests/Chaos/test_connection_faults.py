@@ -37,6 +37,14 @@ def test_a_reset_hits_only_the_chosen_client(user):
     assert "no client named 'nobody'" in user.warren("chaos", "reset", "--client", "nobody", status=1)
 
 
+def test_a_client_that_closes_its_half_gets_the_answer_and_no_reset(user):
+    for _ in range(20):
+        with socket.create_connection(("127.0.0.1", 5672 + OWN_OFFSET), timeout=30) as client:
+            client.sendall(b"AMQP\x00\x00\x09\x01")
+            client.shutdown(socket.SHUT_WR)
+            assert b"PLAIN" in client.makefile("rb").read()
+
+
 def test_a_message_whose_confirm_is_lost_is_stored(user):
     channel = connect("unconfirmed")
     user.warren("chaos", "lose-confirms")

@@ -94,18 +94,10 @@ private struct TimeOfDay {
     let millisecond: Int
 
     init?(_ text: Substring) {
-        let secondsAndFraction = text.split(separator: ".", maxSplits: 1, omittingEmptySubsequences: false)
-        let parts = secondsAndFraction[0].split(separator: ":", omittingEmptySubsequences: false)
-        let numbers = parts.compactMap { $0.count <= 2 ? TimeOfDay.number($0) : nil }
-        guard (2...3).contains(parts.count), numbers.count == parts.count,
-            secondsAndFraction.count == 1 || parts.count == 3,
-            secondsAndFraction.count == 1 || TimeOfDay.number(secondsAndFraction[1]) != nil
-        else { return nil }
-        (hour, minute, second) = (numbers[0], numbers[1], numbers.count == 3 ? numbers[2] : 0)
-        millisecond = secondsAndFraction.count == 1 ? 0 : Int((secondsAndFraction[1] + "00").prefix(3)) ?? 0
+        let pattern = /([0-9][0-9]?):([0-9][0-9]?)(?::([0-9][0-9]?)(?:\.([0-9]+))?)?/
+        guard let (_, hours, minutes, seconds, fraction) = text.wholeMatch(of: pattern)?.output else { return nil }
+        (hour, minute, second) = (Int(hours) ?? 0, Int(minutes) ?? 0, Int(seconds ?? "") ?? 0)
+        millisecond = Int(((fraction ?? "") + "000").prefix(3)) ?? 0
         guard hour < 24, minute < 60, second < 60 else { return nil }
     }
-
-    /// Parses digits without a sign.
-    static func number(_ text: Substring) -> Int? { text.utf8.allSatisfy { (48...57).contains($0) } ? Int(text) : nil }
 }

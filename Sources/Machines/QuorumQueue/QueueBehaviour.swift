@@ -12,7 +12,6 @@ package struct QueueBehaviour: Sendable {
     package var snapshotsSealedFlag: Bool { version >= 2 }
     package var storesGapsAsRanges: Bool { version >= 2 }
 
-    package var sealsBeforeAutoDeletion: Bool { version >= 3 }
     /// A snapshot records that the last consumer has left, so that any leader deletes an auto-delete queue.
     package var snapshotsAbandonment: Bool { version >= 9 }
     /// The messages of a stream count for `ifEmpty`.

@@ -10,7 +10,7 @@ import Topology
     private let cluster = TestCluster()
 
     @Test(arguments: [false, true]) func aLinkThatIdentifiesMessagesByContentIsRefused(byContent: Bool) {
-        let client = TestClient.open(cluster)
+        let client = TestClient.open(cluster, properties: ["capabilities": .table([LinkFrame.capability: true])])
         client.send(.confirmSelect(ConfirmSelect(noWait: true)))
         var writer = ByteWriter()
         LinkFrame.round(LinkRound(link: 7, epoch: 1, number: 1, window: 4, matchesContent: byContent))

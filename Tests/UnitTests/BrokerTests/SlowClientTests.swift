@@ -11,16 +11,30 @@ import Topology
     private func publish(_ count: Int, _ cluster: TestCluster) {
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        // In one entry, so that the connection backs up in the middle of a run of deliveries.
+        client.send(.txSelect(TxSelect()))
         for number in 1...count { client.publish("\(number) " + String(repeating: "x", count: 1_000), key: "q") }
+        client.send(.txCommit(TxCommit()))
         _ = client.read()
     }
 
-    @Test(arguments: [false, true]) func messagesWaitInTheQueueWhileTheClientDoesNotRead(noAck: Bool) {
+    /// Another client has used up the first node's memory for clients, so it has no room for a pause.
+    private func exhaustedCluster() -> TestCluster {
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 20_000
-        configuration.resourceLimits.minQuota = 10_000
-        configuration.resourceLimits.memory = 0
+        (configuration.resourceLimits.minQuota, configuration.resourceLimits.memory) = (100_000, 0)
         let cluster = TestCluster(nodes: 2, configuration: configuration)
+        let hog = TestClient.open(cluster)
+        hog.send(.queueDeclare(QueueDeclare(queue: "hog", durable: true)))
+        hog.publish(String(repeating: "x", count: 500_000), key: "hog", frameMax: 131_072)
+        hog.isWritable = false
+        hog.send(.basicConsume(BasicConsume(queue: "hog", consumerTag: "hog")))
+        #expect(cluster[1].gateway.clientBudget.isExhausted)
+        return cluster
+    }
+
+    @Test(arguments: [false, true]) func messagesWaitInTheQueueWhileTheClientDoesNotRead(noAck: Bool) {
+        let cluster = exhaustedCluster()
         publish(200, cluster)
         let client = TestClient.open(cluster)
         client.isWritable = false
@@ -39,11 +53,7 @@ import Topology
     }
 
     @Test func otherConsumersGetTheMessagesThatASlowClientDoesNotRead() {
-        var configuration = BrokerConfiguration()
-        configuration.backlogLimit = 20_000
-        configuration.resourceLimits.minQuota = 10_000
-        configuration.resourceLimits.memory = 0
-        let cluster = TestCluster(nodes: 2, configuration: configuration)
+        let cluster = exhaustedCluster()
         let slowClient = TestClient.open(cluster)
         let quick = TestClient.open(cluster)
         publish(1, cluster)

@@ -36,6 +36,8 @@ final class RelayedConnection: @unchecked Sendable {
 
         private let connection: RelayedConnection
         private let index: Int
+        /// NIO reports a graceful close only as `channelInactive` once the output is closed.
+        private var lastItem = DelayLine.Item.reset
 
         init(_ connection: RelayedConnection, side index: Int) { (self.connection, self.index) = (connection, index) }
 
@@ -52,10 +54,13 @@ final class RelayedConnection: @unchecked Sendable {
         }
 
         func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-            if case ChannelEvent.inputClosed? = event as? ChannelEvent { connection.noteEnd(.end, of: index) }
+            if event as? ChannelEvent == .inputClosed { connection.noteEnd(.end, of: index) }
+            if event as? ChannelEvent == .outputClosed { lastItem = .end }
         }
 
-        func channelInactive(context: ChannelHandlerContext) { connection.noteEnd(.reset, of: index) }
+        func errorCaught(context: ChannelHandlerContext, error: any Error) { lastItem = .reset }
+
+        func channelInactive(context: ChannelHandlerContext) { connection.noteEnd(lastItem, of: index) }
     }
 
     private var sides: [Side]

@@ -6,7 +6,7 @@ package struct BrowsedMessage: Equatable, Sendable {
     /// The stored message with its consumers' annotations; empty unless the scan collects bodies.
     package var envelope = Bytes()
     package var publishedAt: WallTime
-    /// CRC32C of the message as it was stored, without annotations.
+    /// CRC32C of the message as it was stored, without annotations. Only release 0.5.0 expects it.
     package var checksum: UInt32
     package var deliveryRecord: DeliveryRecord
     package var due: WallTime?

@@ -54,7 +54,7 @@ final class LinearizableReads {
     }
 
     /// Asks the followers whether this node leads the group; `readIndexAnswered` receives the answer.
-    func confirmLeadership(_ replica: Replica, _ context: UInt64) {
+    private func confirmLeadership(_ replica: Replica, _ context: UInt64) {
         if !replica.raft.hasUncommitted && !replica.raft.hasPendingReads {
             replica.leadership?.lastProgress = shard.now
         }

@@ -15,7 +15,7 @@ struct Reservations: Sendable {
     struct Reservation: Sendable {
         var message: WaitingMessage
         var order: MoveOrder
-        /// The move's number, from `DeadLetterNumbers`. It is 0 below feature level 13, where receipts deduplicate.
+        /// The move's number, from `DeadLetterNumbers`. It is 0 in entries of release 0.3.0, which had receipts.
         var number: UInt64 = 0
         /// The deadline in milliseconds. After it, the leader finishes a numbered move; other messages are released.
         var until: UInt64

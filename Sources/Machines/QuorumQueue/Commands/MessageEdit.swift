@@ -2,8 +2,8 @@ import Primitives
 
 /// An operator's action on selected messages.
 public struct MessageEdit: Hashable, Sendable {
-    /// A move has three steps: `beginMove` in the source queue, a publish to the destination, and `endMove`. Below
-    /// feature level 13, moves are not numbered and use `reserve`, `release` and `finishMove` instead.
+    /// A move has three steps: `beginMove` in the source queue, a publish to the destination, and `endMove`. Entries of
+    /// release 0.3.0 have `reserve` and `finishMove` instead, and `release` ends what they have left.
     public enum Action: Hashable, Sendable {
         /// Removes the messages without dead-lettering them.
         case delete

@@ -174,21 +174,26 @@ import Topology
             for group in groups { nodes[1].inspector.dismiss(NodeID(3), from: group) }
             nodes.advance(milliseconds: 200)
         }
-        nodes.loseDisk(of: MemberTests.lost, newStore: MemberTests.newStore)
-        nodes.stalled.insert(MemberTests.lost)
-        nodes.heal(MemberTests.lost)
+        let joining = nodes.addNode()
+        nodes.advance(milliseconds: 300)
+        nodes.stalled.insert(joining)
+        for group in groups {
+            let members = ToyNodes.nodes + [joining]
+            _ = nodes[1].propose(.setQueueMembers(group.rawValue, members, preferredLeader: NodeID(1)), now: nodes.now)
+        }
         nodes.advance(milliseconds: 1_000)
         func learners() -> Int {
             groups.count { group in
-                nodes[1].inspector.configurations(of: group).last?.descriptor.member(MemberTests.lost)?.role == .learner
+                nodes[1].inspector.configurations(of: group).last?.descriptor.member(joining)?.role == .learner
             }
         }
-        #expect((60...64).contains(learners()), "\(nodes.events[NodeID(1)]?.suffix(4))")
+        #expect((60...64).contains(learners()))
         nodes.advance(milliseconds: 6_000)
         #expect(learners() == 70)
-        nodes.release(MemberTests.lost)
+        nodes.release(joining)
         nodes.advance(milliseconds: 8_000)
-        for group in groups { #expect(voters(group, nodes) == Array(repeating: MemberTests.after, count: 3)) }
+        let grown = MemberTests.before + [ToyNodes.directoryID(joining)]
+        for group in groups { #expect(voters(group, nodes) == Array(repeating: grown, count: 3)) }
     }
 
     /// A group that steps down frees its membership-change slot, so the next group starts while others step down.

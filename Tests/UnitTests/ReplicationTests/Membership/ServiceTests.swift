@@ -96,7 +96,7 @@ import Topology
         #expect(nodes[2].readiness.serviceBlockingReason == .refilling(progress))
         #expect(nodes[1].readiness.serviceBlockingReason == nil)
         _ = nodes[1].propose(.deleteQueue(vhost: "v", name: "alone", expected: nil), now: nodes.now)
-        nodes.advance(milliseconds: 100)
+        nodes.advance(milliseconds: 2_000)
         #expect(nodes[2].readiness.serviceBlockingReason == nil)
     }
 

@@ -180,9 +180,10 @@ import Topology
         nodes.advance(milliseconds: 2_000)
         #expect(nodes.topology(of: 1)?.isServing == false)
         #expect(nodes.events[NodeID(1)]?.contains(.awaitsSurvivors([NodeID(3)])) == true)
+        nodes.loseDisk(of: NodeID(3), newStore: StoreID(high: 8, low: 3))
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 2_000)
-        #expect(nodes.topology(of: 1)?.isServing == true, "\(nodes.events)")
+        #expect(nodes.topology(of: 1)?.isServing == true)
     }
 
     /// The survivor with the longest log must lead, so every survivor has to take part.

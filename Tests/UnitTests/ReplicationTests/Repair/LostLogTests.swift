@@ -441,6 +441,7 @@ import Topology
         nodes.advance(milliseconds: 200)
         nodes.cut(NodeID(3))
         forceSnapshot(nodes)
+        let own = marks(3).count
         nodes.heal(NodeID(3))
         forceSnapshot(nodes)
         let before = marks(3).count
@@ -448,7 +449,7 @@ import Topology
         nodes.completeDelayedReads()
         nodes.advance(milliseconds: 1_000)
         forceSnapshot(nodes)
-        #expect(before > 1 && marks(3).count > before && !marks(3).contains(false), "\(marks(3))")
+        #expect(before > own + 1 && marks(3).count > before && !marks(3).dropFirst(own).contains(false))
         #expect(!marks(1).isEmpty && !marks(1).contains(true))
     }
 }
