@@ -41,6 +41,7 @@ def test_a_client_that_closes_its_half_gets_the_answer_and_no_reset(user):
     for _ in range(20):
         with socket.create_connection(("127.0.0.1", 5672 + OWN_OFFSET), timeout=30) as client:
             client.sendall(b"AMQP\x00\x00\x09\x01")
+            client.recv(1, socket.MSG_PEEK)
             client.shutdown(socket.SHUT_WR)
             assert b"PLAIN" in client.makefile("rb").read()
 

@@ -37,9 +37,6 @@ package final class WorkerShard {
 
     init(_ shard: Shard) { self.shard = shard }
 
-    /// Whether output of earlier ticks is waiting for the main shard to write or send the lists of past node starts.
-    package var isHoldingOutput: Bool { !heldOutputs.isEmpty }
-
     // MARK: From the main shard
 
     package func handle(_ batch: WorkerBatch, now: Instant) {

@@ -2,9 +2,6 @@ import Primitives
 
 // Transactions that span several log entries; see `StagedTransaction`. `index` is a session's index in `sessions`.
 extension QueueMachine {
-    /// The number of messages that wait for the commit of their transaction.
-    package var messagesStaged: Int { stagedTransactions.reduce(0) { $0 + $1.messageCount } }
-
     /// Returns the index of the session's transaction in `stagedTransactions`, and begins one if there is none.
     private mutating func openStagedTransaction(of session: SessionID) -> Int {
         let at = stagedTransactions.partitioningIndex { $0.session >= session }
