@@ -309,7 +309,7 @@ def test_a_backup_has_all_circulating_jobs_while_durable_queues_come_and_go(alon
 
 def test_a_missing_total_is_an_error(tmp_path):
     """The node is an older one, whose page of an MQTT store lacks the number of sessions."""
-    answers = {"definitions": {"vhosts": [{"name": "v"}]}, "queues": [], "warren/mqtt": [],
+    answers = {"definitions": {"vhosts": [{"name": "v"}]}, "queues": [], "warren/mqtt": [], "warren/link-states": {},
                "warren/mqtt/v/backup": {"contents": {"queued": 1, "retained": 1}}}
 
     class Node(http.server.BaseHTTPRequestHandler):

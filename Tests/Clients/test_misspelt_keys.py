@@ -324,5 +324,6 @@ def test_enabled_plugins_accepts_the_erlang_list_syntax(check):
 
 @pytest.mark.parametrize("comment", ["%", "#", "//"])
 def test_a_comment_enables_no_plugin(check, comment):
-    settings, _ = check(WARREN_ENABLED_PLUGINS=f"[rabbitmq_mqtt].\n{comment} rabbitmq_stomp")
-    assert "rabbitmq_mqtt" in str(settings) and settings == check(WARREN_ENABLED_PLUGINS="[rabbitmq_mqtt].")[0]
+    _, warnings = check(WARREN_ENABLED_PLUGINS=f"[rabbitmq_mqtt]. {comment} rabbitmq_unheard_of")
+    assert "unheard_of" not in warnings
+    assert "unheard_of" in check(WARREN_ENABLED_PLUGINS="[rabbitmq_mqtt, rabbitmq_unheard_of].")[1]

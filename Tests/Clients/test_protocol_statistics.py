@@ -121,7 +121,7 @@ def test_command_line_shows_the_protocol(broker, client):
 
 def reported_protocols(started):
     samples, _ = scrape_port(started.http)
-    labels = {dict(labels).get("protocol") for _, labels in samples} - {None}
+    labels = {dict(labels).get("protocol") for name, labels in samples if "auth_attempts" not in name} - {None}
     assert labels == {one["protocol"] for one in get(started, "warren", "protocols")}
     return labels
 

@@ -32,14 +32,17 @@ package struct ChildCommand: Sendable {
     ) async throws -> ChildCommand {
         guard let program = arguments.first else { throw BenchError.commandFailed("no command was given") }
         var options = PlatformOptions()
+        options.processGroupID = 0
         // Under sudo, the probe drops to the user who owns the local cluster, but its commands may still need root.
-        (options.userID, options.groupID, options.processGroupID) = (getuid(), getgid(), 0)
+        // `options.userID` is no way to get it: glibc's `setuid` can wait forever in a child of `clone3`.
+        let runAs = ["/proc/self/exe", "local", "run-as", "\(getuid())", "\(getgid())", "--"]
+        let words = geteuid() == getuid() ? arguments : runAs + arguments
         var (output, timer): (String, Task<Void, any Error>?) = ("", nil)
         defer { timer?.cancel() }
         do {
             let result = try await Subprocess.run(
-                program.contains("/") ? .path(FilePath(program)) : .name(program),
-                arguments: Arguments(Array(arguments.dropFirst())), platformOptions: options, input: input,
+                words[0].contains("/") ? .path(FilePath(words[0])) : .name(words[0]),
+                arguments: Arguments(Array(words.dropFirst())), platformOptions: options, input: input,
                 output: .sequence, error: .combinedWithOutput
             ) { execution in
                 timer = Task { [process = execution.processIdentifier.value] in
