@@ -83,7 +83,7 @@ def test_bad_credentials_fail_the_login(wire_connect, proton_connect):
         proton_connect(password="wrong")
 
 
-@pytest.mark.parametrize("key", ["anonymous_login_user", "amqp1_0.default_user", "amqp1_0.defualt_user"])
+@pytest.mark.parametrize("key", ["anonymous_login_user", "amqp1_0.default_user"])
 def test_anonymous_logins_can_be_turned_off(node, wire_connect, key):
     server = node(f"{key}=none")
     anonymous, without_sasl = wire_connect(port=server.amqp), wire_connect(port=server.amqp)
