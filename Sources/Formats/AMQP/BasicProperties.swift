@@ -119,6 +119,9 @@ public struct BasicProperties: Hashable, Sendable {
         self.originals = originals
     }
 
+    /// Whether all string properties are valid UTF-8.
+    public var areTexts: Bool { originals.isEmpty }
+
     private static func text(_ property: PropertyFlags) -> WritableKeyPath<BasicProperties, String?>? {
         switch property {
         case .contentType: \.contentType

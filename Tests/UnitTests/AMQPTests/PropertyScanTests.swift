@@ -121,10 +121,10 @@ import Testing
         let flags = [UInt8(property.rawValue >> 8), UInt8(truncatingIfNeeded: property.rawValue)]
         #expect(raw.toArray() == flags + [16] + Self.uuid.toArray())
         var decoded = try raw.withUnsafeBytes { buffer throws(AMQPError) in try BasicProperties(decoding: buffer) }
-        #expect(decoded == properties && decoded[bytes: property] == Self.uuid)
+        #expect(decoded == properties && decoded[bytes: property] == Self.uuid && !decoded.areTexts)
         #expect(try scan(raw.toArray()) { scan, _ in scan.flags } == property)
         decoded[bytes: property] = Bytes("text")
-        #expect(decoded[bytes: property] == Bytes("text"))
+        #expect(decoded[bytes: property] == Bytes("text") && decoded.areTexts)
     }
 
     @Test func removingHeadersPreservesTheBytesOfTheOthers() throws {
