@@ -93,7 +93,8 @@ package final class Measurement: @unchecked Sendable {
             try await load.ask { [self] in
                 // Time the measured queue from the start: it gets confirms even if its consumers are refused.
                 for queue in queues where !queue.isFilled {
-                    guard .now() - (queue.index == 0 ? began : queue.lastConfirm) > Self.setupTimeout else { continue }
+                    let lastProgress = queue.index == 0 ? began : max(began, queue.lastConfirm)
+                    guard .now() - lastProgress > Self.setupTimeout else { continue }
                     throw BenchError.setupFailed(
                         "the load got no messages through: \(queue.obstacle ?? "the broker does not confirm")")
                 }
