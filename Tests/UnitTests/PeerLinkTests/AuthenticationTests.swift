@@ -100,6 +100,20 @@ import Testing
         #expect(try !handshakeSucceeds(diallerSees: "two", acceptorSees: "proxy"))
     }
 
+    /// Release 0.5.0 speaks this version.
+    @Test func protocolFourWireFormatIsUnchanged() throws {
+        var dialling = try parameters(1, nonce: 0xa)
+        var accepting = try parameters(2, nonce: 0xb)
+        dialling.protocols = 4...4
+        accepting.protocols = 4...4
+        var dialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), dialling), bootstrap: "x")
+        dialler = try completeHandshake((dialler, HandshakeSide(PeerHandshake(accepting: accepting)))).dialler
+        let sent = try frames(Bytes(dialler.sent.flatMap { $0.toArray() })).map { hexString($0.payload) }
+        let proof = "244dba6b66fd4f493e5757a5e8d2686dfb638b39af78efd33d0f35b6e3ff702b"
+        let welcome = "78010000000000000036e1029ba080a5f46af9a7ff515482d88e5529b0dc0df987f1c82ae0cec73347"
+        #expect(Array(sent.dropFirst()) == [proof, welcome])
+    }
+
     @Test func unsignedHeartbeatIsRefused() async throws {
         try await withGroup { group in
             let node = try await startNodeForFakePeer(group)

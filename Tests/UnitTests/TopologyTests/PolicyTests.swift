@@ -73,10 +73,12 @@ import Topology
             PolicyTests.policy(["max-length": .int(6), "queue-mode": .string("lazy")], name: "f", priority: 6),
         ]
         let quorum: TopologyArguments = ["x-queue-type": .string("quorum")]
-        #expect(try PolicyTests.effectiveArguments(quorum, policies)["max-length"] == .int(2))
-        #expect(try PolicyTests.effectiveArguments(quorum, policies)["expires"] == nil)
-        #expect(try PolicyTests.effectiveArguments(quorum, policies, name: "other")["max-length"] == .int(3))
-        #expect(try PolicyTests.effectiveArguments(quorum, policies.reversed())["max-length"] == .int(2))
+        func limited(to length: Int64) -> TopologyArguments {
+            ["max-length": .int(length), "queue-type": .string("quorum")]
+        }
+        #expect(try PolicyTests.effectiveArguments(quorum, policies) == limited(to: 2))
+        #expect(try PolicyTests.effectiveArguments(quorum, policies, name: "other") == limited(to: 3))
+        #expect(try PolicyTests.effectiveArguments(quorum, policies.reversed()) == limited(to: 2))
         let classic: TopologyArguments = ["x-queue-type": .string("classic")]
         #expect(try PolicyTests.effectiveArguments(classic, policies)["max-length"] == .int(6))
         #expect(try PolicyTests.effectiveArguments(classic, policies.dropLast())["max-length"] == .int(5))

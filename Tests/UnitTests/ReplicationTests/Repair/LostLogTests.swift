@@ -250,7 +250,7 @@ import Topology
             UnverifiedLogRange(transferredThrough: snapshot.index), UnverifiedLogRange(lostThrough: snapshot.index),
         ] {
             let (state, ranges) = try restart(unverified)
-            #expect(state.mayVote && state.isLogVerified && ranges.last == UnverifiedLogRange.none)
+            #expect(state.mayVote && state.isLogVerified && !ranges.isEmpty && ranges.allSatisfy { $0 == .none })
         }
         let (state, ranges) = try restart(UnverifiedLogRange(lostThrough: snapshot.index.next))
         #expect(!state.mayVote && ranges.allSatisfy { $0.lostThrough == snapshot.index.next })
