@@ -65,12 +65,7 @@ package final class DirectoryRegistry {
     /// Returns the data directory that a node runs on; nil if unknown, or permanently excluded from the cluster.
     private func currentDirectory(of peer: NodeID) -> StoreID? {
         guard peer != shard.node else { return isRetired(shard.directoryID, of: shard.node) ? nil : shard.directoryID }
-        // A connection can stay open long after the process behind it has ended.
-        guard let state = shard.peers[peer], state.isLinked, state.isUp, state.process == state.incarnation,
-            !state.isRetiredDirectory,
-            state.directoryDistrustedUntil <= shard.now
-        else { return nil }
-        return state.directoryID
+        return shard.peers[peer]?.currentDirectory(at: shard.now)
     }
 
     /// Ignores a connected peer's messages from now on if its data directory is permanently excluded from the cluster.
@@ -79,10 +74,10 @@ package final class DirectoryRegistry {
             return
         }
         let isRetiredDirectory = isRetired(directoryID, of: peer)
-        if isRetiredDirectory && !state.isRetiredDirectory {
+        if isRetiredDirectory && !state.standing.isRetiredDirectory {
             shard.output.events.append(.foreignStore(node: peer, directoryID: directoryID))
         }
-        shard.peers[peer]?.isRetiredDirectory = isRetiredDirectory
+        shard.peers[peer]?.standing.apply(isRetiredDirectory ? .directoryRetired : .directoryAllowed)
     }
 
     // MARK: Replacing directories
@@ -118,7 +113,7 @@ package final class DirectoryRegistry {
         if nextReview == .distantFuture { nextReview = shard.now + Self.reviewInterval }
         // For a while, ignore which data directory the peer's connection announced. The peer may have switched disks
         // again since it connected, or the connection may belong to a dead process.
-        shard.peers[peer]?.directoryDistrustedUntil = shard.now + Self.distrustPeriod
+        shard.peers[peer]?.apply(.directoryReplaced(distrustedFor: Self.distrustPeriod), now: shard.now)
         checkDirectory(of: peer)
     }
 
@@ -161,7 +156,7 @@ package final class DirectoryRegistry {
     /// Whether a connected peer has come back with a data directory that the cluster has already replaced.
     private var hasReturnedDirectory: Bool {
         shard.peerNodes.contains { peer in
-            guard let state = shard.peers[peer], state.isLinked, !state.isRetiredDirectory,
+            guard let state = shard.peers[peer], state.isLinked, !state.standing.isRetiredDirectory,
                 let directoryID = state.directoryID
             else {
                 return false

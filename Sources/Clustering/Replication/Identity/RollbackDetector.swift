@@ -104,10 +104,10 @@ package final class RollbackDetector {
     package func noteRollback(_ process: PeerIdentity) {
         guard isEnabled else { return }
         highWaterMarks.markRolledBack(process)
-        guard let peer = shard.peers[process.node], peer.isLinked, !peer.isDistrusted,
+        guard let peer = shard.peers[process.node], peer.isLinked, !peer.standing.isDistrusted,
             peer.process == process.incarnation
         else { return }
-        shard.peers[process.node]?.isDistrusted = true
+        shard.peers[process.node]?.standing.apply(.rolledBack)
         shard.output.events.append(.wentBack(node: process.node, directoryID: process.directoryID))
     }
 

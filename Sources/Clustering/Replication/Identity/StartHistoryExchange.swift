@@ -247,13 +247,13 @@ package final class StartHistoryExchange {
         guard !isSkipped else {
             return shard.copyVerifier.confirm(by: peer)
         }
-        shard.peers[peer]?.startHistoryCheck = .awaited
+        shard.peers[peer]?.standing.apply(.historyRequested)
         sharedHistories[peer] = nil
         send(to: peer)
     }
 
     func peerLinkDown(_ peer: NodeID) {
-        shard.peers[peer]?.startHistoryCheck = .unchecked
+        shard.peers[peer]?.standing.apply(.disconnected)
         sharedHistories[peer] = nil
         pendingPeerHistories[peer] = nil
         shard.epochs.peerLinkDown(peer)
@@ -342,7 +342,7 @@ package final class StartHistoryExchange {
         else { return diverge(from: peer, isReplaced: message.replacesReceiver) }
         // A recovered directory is expected to lack writes. It is checked and merged once the next epoch exists.
         guard !awaitsEpoch, !message.awaitsEpoch || message.epoch != epoch else {
-            shard.peers[peer]?.startHistoryCheck = .compatible
+            shard.peers[peer]?.standing.apply(.historyMatched)
             return shard.epochs.recordReport(message, from: peer)
         }
         let merged = message.suspectsReceiver ? nil : known.merged(with: peerHistories.startsWithEntries)
@@ -352,7 +352,7 @@ package final class StartHistoryExchange {
             return refuseRollback(of: peer)
         }
         guard let merged else { return }
-        shard.peers[peer]?.startHistoryCheck = .compatible
+        shard.peers[peer]?.standing.apply(.historyMatched)
         pendingPeerHistories[peer] =
             peerHistories.hasPending && !message.isUnverified ? peerHistories.withPendingStarts : nil
         if shard.peers.isLargeCluster {
@@ -403,7 +403,7 @@ package final class StartHistoryExchange {
     private func diverge(from peer: NodeID, isReplaced: Bool) {
         if shard.peers[peer]?.startHistoryCheck != .diverged {
             shard.peerLinkDown(peer, now: shard.now)
-            shard.peers[peer]?.startHistoryCheck = .diverged
+            shard.peers[peer]?.standing.apply(.historyDiverged)
             shard.output.events.append(.historiesDiverged(from: peer))
             send(to: peer)
         }

@@ -117,7 +117,7 @@ package final class LeaderDirectory {
     /// mismatch lasts, the two nodes compare the groups one by one.
     package func receive(digest: UInt64, from node: NodeID, now: Instant) {
         shard.now = now
-        guard let peer = shard.peers[node], !peer.isRetiredDirectory else { return }
+        guard let peer = shard.peers[node], !peer.standing.isRetiredDirectory else { return }
         // Comparing leaders group by group visits every replica on both nodes, so wait longer when there are many.
         let size = UInt64(1 + (shard.replicas.count + shard.workers.leaders.replicaCount) / 5_000)
         // The digests differ until the background pass over the idle replicas ends, which takes about seven timeouts.

@@ -78,7 +78,7 @@ package final class MachineHost {
     package var ownIncarnation: Incarnation { shard.incarnation }
 
     package func incarnation(of other: NodeID) -> Incarnation? {
-        other == node ? shard.incarnation : shard.peers[other]?.incarnation
+        other == node ? shard.incarnation : shard.peers[other]?.heardProcess
     }
 
     /// When a peer became unreachable; nil while it is up.

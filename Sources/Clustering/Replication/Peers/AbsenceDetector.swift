@@ -54,7 +54,9 @@ package final class AbsenceDetector {
         probes[peer] = nil
         if firstCheckAt == nil { firstCheckAt = shard.now }
         let hasJustEnded =
-            shard.peers[peer].map { $0.end == .probable && shard.now - $0.lostAt < shard.configuration.lossDelay }
+            shard.peers[peer].map {
+                $0.liveness == .probablyEnded && shard.now - $0.lostAt < shard.configuration.lossDelay
+            }
             ?? false
         schedule(peer, at: shard.now + (hasJustEnded ? Self.endedProcessInterval : shard.configuration.lossDelay))
     }
@@ -67,7 +69,7 @@ package final class AbsenceDetector {
         else { return }
         guard !state.isUp else {
             // A restarted node may send heartbeats for long before it can commit the start that deletes its old queues.
-            if state.incarnation ?? process > process { _ = shard.propose(.nodeLost(owner, process), now: shard.now) }
+            if state.heardProcess ?? process > process { _ = shard.propose(.nodeLost(owner, process), now: shard.now) }
             return
         }
         if redeclaredQueues[owner]?.lostAt != state.lostAt { redeclaredQueues[owner] = (state.lostAt, []) }
@@ -89,7 +91,8 @@ package final class AbsenceDetector {
     }
 
     private func check(_ peer: NodeID) {
-        guard let state = shard.peers[peer], !state.isUp, state.end == .probable || incarnationWithQueues(peer) != nil
+        guard let state = shard.peers[peer], !state.isUp,
+            state.liveness == .probablyEnded || incarnationWithQueues(peer) != nil
         else {
             probes[peer] = nil
             redeclaredQueues[peer] = nil
@@ -99,17 +102,19 @@ package final class AbsenceDetector {
         // A silent node is disconnected even if it is only paused, so a closed link is no reason to delete its queues
         // early.
         let limit = max(shard.configuration.sessionExpiry, shard.configuration.lossDelay)
-        let isLost = state.end != .open && !state.isLinked || silence >= limit
+        let mayHaveEnded = state.liveness == .probablyEnded || state.liveness == .ended
+        let isLost = mayHaveEnded && !state.isLinked || silence >= limit
         let hasRedeclaredQueues = redeclaredQueues[peer]?.lostAt == state.lostAt && silence >= Takeover.delay
         guard isLost || hasRedeclaredQueues else { return watch(peer) }
-        if state.end != .certain {
+        if state.liveness != .ended {
             guard let probe = probes[peer] else { return startProbe(about: peer) }
-            let timeout = state.end == .probable && hasMostAnswers(probe) ? Self.stragglerTimeout : Self.answerTimeout
+            let timeout =
+                state.liveness == .probablyEnded && hasMostAnswers(probe) ? Self.stragglerTimeout : Self.answerTimeout
             let awaitsAnswers = probe.open.contains { shard.isUp($0) } && shard.now - probe.askedAt < timeout
             if awaitsAnswers && !probe.isHeard { return schedule(peer, at: probe.askedAt + timeout) }
             if probe.isHeard { redeclaredQueues[peer] = nil }
             if probe.isHeard || !probe.hasWitnesses && silence < shard.configuration.lossDelay { return watch(peer) }
-            if isLost && state.end == .probable && probe.hasWitnesses { shard.nodeEnded(peer) }
+            if isLost && state.liveness == .probablyEnded && probe.hasWitnesses { shard.nodeEnded(peer) }
         }
         guard let incarnation = incarnationWithQueues(peer) else { return }
         let redeclaredIDs = redeclaredQueues.removeValue(forKey: peer)?.queues ?? []

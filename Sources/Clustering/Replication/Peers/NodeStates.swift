@@ -11,7 +11,7 @@ package struct NodeStates {
         guard node != shard.node else {
             return shard.isMetadataCurrent && shard.trust.state == .trusted ? .serving : .starting
         }
-        guard shard.isUp(node), let process = linkedProcess(of: node) else {
+        guard shard.reaches(node), let process = linkedProcess(of: node) else {
             return shard.isUp(node) || shard.balancer.isReachedByPeer(node) ? .cutOff : .down
         }
         let hasStarted = shard.topology.incarnation(of: node).map { $0 >= process } ?? false

@@ -29,9 +29,7 @@ struct Peers {
     }
 
     /// Whether a peer is connected, and has passed the check for rolled-back or diverged data or needs no such check.
-    func hasAdmitted(_ peer: NodeID) -> Bool {
-        states[peer].map { $0.isLinked && !$0.isDistrusted && $0.startHistoryCheck.admitsMessages } ?? false
-    }
+    func hasAdmitted(_ peer: NodeID) -> Bool { states[peer]?.isAdmitted ?? false }
 
     mutating func add(_ node: NodeID) {
         states[node] = PeerState()

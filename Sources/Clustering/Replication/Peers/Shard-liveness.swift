@@ -8,7 +8,7 @@ extension Shard {
     package func isLinked(_ other: NodeID) -> Bool { peers[other]?.isLinked ?? false }
 
     /// Whether a node's heartbeats arrive and its data connection is open. Always true for this node.
-    func reaches(_ other: NodeID) -> Bool { other == node || isUp(other) && isLinked(other) }
+    package func reaches(_ other: NodeID) -> Bool { other == node || peers[other]?.isReached ?? false }
 
     package var states: NodeStates { NodeStates(shard: self) }
 
@@ -22,17 +22,10 @@ extension Shard {
         workers.enqueue(.peerLinkUp(identity, level))
         let isSameDirectory = peers[node]?.directoryID == identity.directoryID
         let isNewProcess = peers[node]?.process != identity.incarnation || !isSameDirectory
-        peers[node]?.directoryID = identity.directoryID
-        peers[node]?.process = identity.incarnation
-        peers[node]?.featureLevel = level
-        if isMain {
-            peers[node]?.isRetiredDirectory = false
-            peers[node]?.isDistrusted = false
-        }
-        peers[node]?.isLinked = true
-        peers[node]?.directoryDistrustedUntil = .zero
+        peers[node]?.apply(.linkOpened(identity, level), now: now)
+        if isMain { peers[node]?.standing.apply(.connected) }
         directories.checkRetired(node)
-        guard !(peers[node]?.isRetiredDirectory ?? true) else { return }
+        guard !(peers[node]?.standing.isRetiredDirectory ?? true) else { return }
         if isMain { startHistories.peerLinkUp(node) }
         balancer.updateConnectivity(newLink: node)
         // A transfer to the preferred leader may have been lost with the previous link.
@@ -52,7 +45,7 @@ extension Shard {
         self.now = now
         guard peers[node] != nil else { return }
         workers.enqueue(.peerLinkDown(node))
-        peers[node]?.isLinked = false
+        peers[node]?.apply(.linkClosed, now: now)
         lossRecovery.peerLinkDown(node)
         catchUps.peerLinkDown(node)
         if isMain { startHistories.peerLinkDown(node) }
@@ -66,14 +59,9 @@ extension Shard {
         self.now = now
         guard peers[node] != nil else { return }
         workers.enqueue(.nodeUp(node, incarnation))
-        let isNewProcess = peers[node]?.incarnation.map { $0 < incarnation } ?? false
-        let isSameProcess = peers[node]?.incarnation == incarnation
-        peers[node]?.isUp = true
-        peers[node]?.upSince = now
-        peers[node]?.isSuspected = false
-        peers[node]?.end = .open
-        peers[node]?.incarnation = incarnation
-        peers[node]?.mismatch = DigestMismatch()
+        let isNewProcess = peers[node]?.heardProcess.map { $0 < incarnation } ?? false
+        let isSameProcess = peers[node]?.heardProcess == incarnation
+        peers[node]?.apply(.heard(incarnation), now: now)
         balancer.nodeUp(node, isSameProcess: isSameProcess)
         balancer.updateConnectivity()
         idle.broadcast(.nodeUp(node, isNewProcess: isNewProcess))
@@ -87,10 +75,7 @@ extension Shard {
         self.now = now
         guard peers[node] != nil else { return }
         workers.enqueue(.nodeSuspected(node, hasEnded: hasEnded))
-        if hasEnded { peers[node]?.end = .probable }
-        if isUp(node) { peers[node]?.lostAt = now }
-        peers[node]?.isUp = false
-        peers[node]?.isSuspected = true
+        peers[node]?.apply(.silent(hasEnded: hasEnded), now: now)
         clock.forget(node)
         balancer.updateConnectivity()
         if isMain { absences.watch(node) }
@@ -105,7 +90,7 @@ extension Shard {
     /// The process of a node has certainly ended; see `AbsenceDetector`.
     func nodeEnded(_ node: NodeID) {
         workers.enqueue(.nodeEnded(node))
-        peers[node]?.end = .certain
+        peers[node]?.apply(.endConfirmed, now: now)
         // Idle replicas have no sessions to close.
         for replica in idle.inUse where replica.isLeader { replica.machine?.peerChanged(node, .ended) }
     }
@@ -114,7 +99,7 @@ extension Shard {
     /// still in flight.
     func distrust(_ node: NodeID) {
         workers.enqueue(.peerDistrusted(node))
-        if isMain { peers[node]?.isDistrusted = true }
+        if isMain { peers[node]?.standing.apply(.rolledBack) }
         for replica in allReplicas where replica.isLeader { replica.raft.peerRestarted(node) }
     }
 

@@ -4,7 +4,7 @@ extension Shard {
     /// Handles a peer's payload. Stops at a malformed message and returns false; the caller then resets the peer link.
     package func receive(_ payload: Bytes, from node: NodeID, now: Instant) -> Bool {
         self.now = now
-        guard let peer = peers[node], !peer.isRetiredDirectory, !peer.isDistrusted else { return true }
+        guard let peer = peers[node], !peer.standing.isIgnored else { return true }
         var reader = PeerPayloadReader(payload)
         var isAdmitted = peer.startHistoryCheck.admitsMessages
         do {
@@ -12,7 +12,7 @@ extension Shard {
                 guard isAdmitted || message.kind == .storeHistories else { continue }
                 try receive(message.kind, message.content, group: message.group, from: node)
                 guard message.kind == .storeHistories else { continue }
-                guard let peer = peers[node], !peer.isDistrusted else { return true }
+                guard let peer = peers[node], !peer.standing.isDistrusted else { return true }
                 isAdmitted = peer.startHistoryCheck.admitsMessages
             }
             return true

@@ -6,7 +6,7 @@ extension Shard {
     package func isUp(_ other: NodeID) -> Bool { other == node || peers[other]?.isUp ?? false }
 
     /// Whether the process of another node has certainly ended; see `AbsenceDetector`.
-    package func hasEnded(_ peer: NodeID) -> Bool { peers[peer]?.end == .certain }
+    package func hasEnded(_ peer: NodeID) -> Bool { peers[peer]?.liveness == .ended }
 
     /// The nodes that are up, including this one, ascending.
     package var liveNodes: [NodeID] { ([node] + peerNodes.filter { peers[$0]?.isUp ?? false }).sorted() }

@@ -9,9 +9,7 @@ extension Shard {
         for peer in peerNodes where !new.peers.contains(where: { $0.node == peer }) { removePeer(peer) }
         for peer in new.peers {
             addPeer(peer.node)
-            peers[peer.node]?.startHistoryCheck = peer.history
-            peers[peer.node]?.isRetiredDirectory = peer.isRetiredDirectory
-            peers[peer.node]?.isDistrusted = peer.isDistrusted
+            peers[peer.node]?.standing = peer.standing
         }
         if old.initialMembers.isEmpty && !new.initialMembers.isEmpty { reconcileReplicas() }
         if old.epoch != new.epoch { lossRecovery.enter(new.epoch) }

@@ -103,16 +103,7 @@ package struct WorkerReport: Sendable {
 struct MainShardState: Equatable, Sendable {
     struct Peer: Equatable, Sendable {
         let node: NodeID
-        let history: PeerState.StartHistoryCheck
-        let isRetiredDirectory: Bool
-        let isDistrusted: Bool
-
-        init(_ node: NodeID, _ state: PeerState) {
-            self.node = node
-            history = state.startHistoryCheck
-            isRetiredDirectory = state.isRetiredDirectory
-            isDistrusted = state.isDistrusted
-        }
+        let standing: PeerState.Standing
     }
 
     var initialMembers: [GroupDescriptor.Member] = []
@@ -126,7 +117,7 @@ struct MainShardState: Equatable, Sendable {
 
     init(of main: Shard) {
         initialMembers = main.initialMembers
-        peers = main.peerNodes.compactMap { node in main.peers[node].map { Peer(node, $0) } }
+        peers = main.peerNodes.compactMap { node in main.peers[node].map { Peer(node: node, standing: $0.standing) } }
         (trust, epoch) = (main.trust, main.epoch)
         hasUnrecordedStarts = main.startHistories.hasUnrecordedStarts
     }
