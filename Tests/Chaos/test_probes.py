@@ -249,6 +249,17 @@ def test_checks_fail_while_a_node_has_an_untrusted_certificate(tls_folder):
     judge([*expected["q"], b"n-0"], drain("q", 3))
 
 
+def test_a_node_whose_peers_only_send_heartbeats_is_not_in_a_majority(tls_folder):
+    make_certificate(tls_folder, "new")
+    untrusted = {
+        "cluster.ssl_options.certfile": tls_folder / "new.pem", "cluster.ssl_options.keyfile": tls_folder / "new.key"}
+    for node, is_in_majority in ((3, True), (2, False)):
+        restart(node, untrusted)
+        wait_for(lambda: len(missing_links(1)) == 3, what="heartbeats of all nodes")
+        health = ask("warren/health", 1)
+        assert (health["unreachable"], health["in_majority"]) == ([], is_in_majority)
+
+
 @needs_root
 @pytest.mark.parametrize("declared", [pytest.param("before", marks=pytest.mark.long), "meanwhile"])
 def test_restarted_node_is_ready_only_after_it_has_caught_up(alone, declared):

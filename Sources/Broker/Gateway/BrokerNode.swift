@@ -49,7 +49,7 @@ package protocol BrokerNode: AnyObject {
     func sendToGateway(_ gatewayID: GatewayID, _ payload: Bytes)
     /// Passes a gateway's frame to this node's replica of an MQTT store. Only the main event loop receives such frames.
     func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure)
-    /// Whether the node is up as far as this one knows; true for itself.
+    /// Whether a node's heartbeats arrive; true for this node. See also `reaches`.
     func isUp(_ node: NodeID) -> Bool
     /// Whether the process of another node is known to have ended.
     func hasEnded(_ node: NodeID) -> Bool
@@ -77,6 +77,10 @@ package protocol BrokerNode: AnyObject {
 }
 
 extension BrokerNode {
+    /// Whether a node's heartbeats arrive and its peer link is established; true for this node. Count majorities with
+    /// this, because a node that only sends heartbeats replicates nothing.
+    package func reaches(_ node: NodeID) -> Bool { node == nodeID || isUp(node) && isLinked(node) }
+
     /// The time by the clocks of the majority, which one wrong clock does not change.
     package var clusterTime: WallTime {
         WallTime(milliseconds: UInt64(clamping: Int64(clamping: wallTime.milliseconds) - clockCorrection))

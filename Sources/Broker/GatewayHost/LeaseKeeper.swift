@@ -195,9 +195,9 @@ final class LeaseKeeper {
     /// A node that suspects this one does not count, because its queues deliver nothing to this node's consumers.
     private var reachesMajority: Bool {
         let reachableGrantors = lease.grantors.count {
-            $0 == shard.node || shard.isUp($0) && shard.isLinked($0) && !lease.isSuspected(by: $0)
+            $0 == shard.node || shard.reaches($0) && !lease.isSuspected(by: $0)
         }
-        return reachableGrantors > lease.grantors.count / 2
+        return reachableGrantors >= majority(of: lease.grantors.count)
     }
 
     private func renewIfDue(now: Instant) {

@@ -64,7 +64,7 @@ struct ClientReview: Sendable {
             let end = outage.ended ?? run.ended
             let downNodes = Set(
                 run.outages.filter { $0.began < end && $0.ended ?? .infinity > outage.began }.map(\.node))
-            guard 2 * downNodes.count < run.nodes else { continue }
+            guard run.nodes - downNodes.count >= majority(of: run.nodes) else { continue }
             let next = connections.firstIndex(openedAfter: outage.began)
             let connectsOften = [1.0, 2, 3].allSatisfy {
                 connections.firstIndex(openedAfter: outage.began - $0)

@@ -1,4 +1,5 @@
 import ManagementFormat
+import Primitives
 
 /// The cluster's nodes as one of them, the observer, sees them.
 ///
@@ -27,7 +28,7 @@ struct ClusterView: Sendable {
     /// Whether the observer is in working contact with a majority of the metadata's voters.
     var isInMajority: Bool {
         let voters = nodes.filter(\.isMetadataVoter)
-        return !isIsolated && voters.count { $0.running && !$0.isSilent } > voters.count / 2
+        return !isIsolated && voters.count { $0.running && !$0.isSilent } >= majority(of: voters.count)
     }
 
     /// A node's role in the metadata group. Voters are marked only if some nodes do not vote.

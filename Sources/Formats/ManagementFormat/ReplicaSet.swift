@@ -1,3 +1,5 @@
+import Primitives
+
 /// The replicas of a Raft group by node name, as the API reports them.
 package struct ReplicaSet: Hashable, Sendable {
     /// The nodes that should have a replica.
@@ -21,6 +23,6 @@ package struct ReplicaSet: Hashable, Sendable {
         let weakest = [joining, leaving].map { changing in
             all.filter { !changing.contains($0) || !reliable.contains($0) }
         }
-        return max(0, weakest.map { $0.count(where: reliable.contains) - ($0.count / 2 + 1) }.min() ?? 0)
+        return max(0, weakest.map { $0.count(where: reliable.contains) - majority(of: $0.count) }.min() ?? 0)
     }
 }

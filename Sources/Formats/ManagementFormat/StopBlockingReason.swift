@@ -1,3 +1,5 @@
+import Primitives
+
 /// Why a queue or the metadata would have no quorum after a node has stopped.
 package enum StopBlockingReason: String, CaseIterable, Sendable {
     /// Enough other members are running, but they cannot take over yet.
@@ -16,7 +18,7 @@ package enum StopBlockingReason: String, CaseIterable, Sendable {
     ///   - others: the number of members other than this node.
     ///   - connected: the number of those other members that this node reaches.
     package init(members: Int, others: Int, connected: Int, hasLeader: Bool) {
-        let quorum = members / 2 + 1
+        let quorum = majority(of: members)
         if others < quorum {
             self = .tooFewMembers
         } else if hasLeader {

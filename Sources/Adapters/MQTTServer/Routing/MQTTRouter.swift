@@ -75,7 +75,7 @@ package final class MQTTRouter: TopicBridge {
     func observe(stamp: UInt64) { lastStamp = max(lastStamp, min(stamp, 1 << 60)) }
 
     /// Whether this node reaches enough others to be sure that a client identifier is not in use elsewhere.
-    var hasMajority: Bool { gateway.node.topology.hasMajority(of: gateway.lease.voters, isUp: gateway.node.isUp) }
+    var hasMajority: Bool { gateway.node.topology.hasMajority(of: gateway.lease.voters, where: gateway.node.reaches) }
 
     /// The nodes that may have clients. Those that `warren recover` has removed from the quorum have none.
     var voters: [NodeID] { gateway.node.topology.voters(among: gateway.node.members) }
@@ -330,7 +330,7 @@ package final class MQTTRouter: TopicBridge {
         let hadUnreachableNode = hasUnreachableNode
         hasUnreachableNode = voters.contains { node in
             mesh.peers.contains { $0.gatewayID.node == node && !$0.isReachable }
-                || node != gateway.id.node && !(gateway.node.isUp(node) && gateway.node.isLinked(node))
+                || !gateway.node.reaches(node)
         }
         minoritySince = hasMajority ? nil : minoritySince ?? now
         for host in hostsInOrder {

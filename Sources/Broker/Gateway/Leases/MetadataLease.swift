@@ -231,6 +231,6 @@ package struct MetadataLease {
 
     private func reachedByMajority<Value: Comparable>(localValue: Value, _ value: (Peer) -> Value) -> Value? {
         let values = grantors.map { $0 == node ? localValue : value(peers[$0] ?? defaultPeer) }.sorted(by: >)
-        return values.isEmpty ? nil : values[values.count / 2]
+        return values.isEmpty ? nil : values[majority(of: values.count) - 1]
     }
 }

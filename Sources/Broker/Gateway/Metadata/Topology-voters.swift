@@ -8,9 +8,9 @@ extension Topology {
         return remaining.isEmpty ? members : remaining
     }
 
-    /// Whether more than half of the voters among `members` are up.
-    package func hasMajority(of members: [NodeID], isUp: (NodeID) -> Bool) -> Bool {
+    /// Whether more than half of the voters among `members` satisfy `isWorking`.
+    package func hasMajority(of members: [NodeID], where isWorking: (NodeID) -> Bool) -> Bool {
         let voters = voters(among: members)
-        return voters.count(where: isUp) > voters.count / 2
+        return voters.count(where: isWorking) >= majority(of: voters.count)
     }
 }

@@ -79,19 +79,19 @@ package final class QueueHandles {
     private func nextMember(of group: GroupID, after last: NodeID) -> NodeID {
         guard !gateway.planted(.guessesLeader) else { return last }
         let members = node.topology.queue(group: group)?.members ?? []
-        let reachable = members.filter { $0 == node.nodeID || node.isUp($0) && node.isLinked($0) }
+        let reachable = members.filter(node.reaches)
         return reachable.first { $0 > last } ?? reachable.first ?? last
     }
 
-    /// Whether enough of a queue's voters are up to elect a leader. A live remote leader counts as proof.
+    /// Whether enough of a queue's voters are reachable to elect a leader. A reachable remote leader counts as proof.
     func hasLiveMajority(_ group: GroupID) -> Bool {
         if let handle = byGroup[group], handle.client.isAttached, let leader = handle.client.leader,
-            leader != node.nodeID, node.isUp(leader)
+            leader != node.nodeID, node.reaches(leader)
         {
             return true
         }
         let voters = node.topology.queue(group: group)?.holders ?? []
-        return 2 * voters.count(where: node.isUp) > voters.count
+        return voters.count(where: node.reaches) >= majority(of: voters.count)
     }
 
     // MARK: Events from the node

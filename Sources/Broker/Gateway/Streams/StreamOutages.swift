@@ -37,10 +37,10 @@ final class StreamOutages {
         let node = gateway.node
         guard let members = node.topology.queue(group: stream.group)?.members else { return false }
         let downCount = members.count { member in
-            !node.isUp(member)
+            !node.reaches(member)
                 && gateway.messaging.unreachableSince[member].map { gateway.now - $0 >= Self.threshold } ?? false
         }
-        guard downCount > 0, 2 * downCount >= members.count else { return false }
+        guard downCount > 0, members.count - downCount < majority(of: members.count) else { return false }
         probe(stream.group)
         // In a partial partition, the leader may reach members that this node does not.
         return downCount == members.count

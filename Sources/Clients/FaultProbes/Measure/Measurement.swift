@@ -150,7 +150,7 @@ package final class Measurement: @unchecked Sendable {
             let lanes =
                 options.addresses.count > 1 ? zip(options.addresses, queues[0].lanes).map { ("\($0)", $1.isAway) } : []
             for (name, isDown) in nodes ?? lanes { run.downTimes[name, default: Spans()].set(isDown, at: now) }
-            if let nodes, 2 * nodes.count(where: \.1) >= nodes.count { lastWithoutMajority = now }
+            if let nodes, nodes.count(where: { !$0.1 }) < majority(of: nodes.count) { lastWithoutMajority = now }
             let waits = queues[0].waits(at: now)
             for var wait in waits where wait.from <= end ?? .zero && wait.length >= OutageLog.defaultMinimumOutage {
                 (wait.hasEnded, wait.reason) = (false, wait.reason ?? queues[0].obstacle)

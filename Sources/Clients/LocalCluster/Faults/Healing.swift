@@ -1,4 +1,5 @@
 import Glibc
+import Primitives
 
 /// Ends the faults of a local cluster, including those whose commands were killed, and prints each step.
 package struct Healing {
@@ -60,7 +61,7 @@ package struct Healing {
         for node in killed { try node.launch() }
         var failures: [(node: ClusterNode, failure: LocalFailure)] = []
         for node in killed {
-            guard members.count > 2 * stopped.count else {
+            guard members.count - stopped.count >= majority(of: members.count) else {
                 Output.say(
                     "Restarted node \(node.number), but it cannot become ready until a majority "
                         + "of the nodes is running."

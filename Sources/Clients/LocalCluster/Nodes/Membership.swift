@@ -69,7 +69,9 @@ extension Cluster {
                 let replicas = description["members"]?.array?.compactMap { node(called: $0)?.number }
                 return (leader, running.filter { $0.number != leader.number && replicas?.contains($0.number) != false })
             }
-            guard Instant.current < deadline, 2 * running.count > members.count else { throw noLeader(of: queue) }
+            guard Instant.current < deadline, running.count >= majority(of: members.count) else {
+                throw noLeader(of: queue)
+            }
             try Interruption.wait(.milliseconds(50))
         }
     }

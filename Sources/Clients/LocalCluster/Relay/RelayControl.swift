@@ -100,7 +100,9 @@ package struct RelayControl {
             if toleratesRestart { try await node.start() } else { try node.launch() }
         }
         let running = cluster.members.filter(\.isRunning)
-        for node in running where 2 * running.count > cluster.members.count { _ = try await node.waitUntilReady() }
+        for node in running where running.count >= majority(of: cluster.members.count) {
+            _ = try await node.waitUntilReady()
+        }
     }
 
     /// Makes sure that all traffic between the nodes passes the relay.

@@ -67,7 +67,7 @@ package struct ClusterClock {
     }
 
     private mutating func update() {
-        let hasMajority = (peerReadings.count + 1) * 2 > size
+        let hasMajority = peerReadings.count + 1 >= majority(of: size)
         guard hasMajority || !isKnown else { return }
         let offsets = (peerReadings.values.map(\.offset) + [ownOffset]).sorted()
         // A minority of the nodes can serve if it has most of the voters. Three clocks suffice to outvote a wrong one.

@@ -25,7 +25,7 @@ package struct HealingPlanner {
         let workingCount = originalMembers.count {
             live.contains($0) && !topology.isReplicaLost(ofQueue: queue.id, on: $0)
         }
-        guard workingCount > originalMembers.count / 2 else { return nil }
+        guard workingCount >= majority(of: originalMembers.count) else { return nil }
         var members = originalMembers
         for lostNode in originalMembers where lost.contains(lostNode) {
             let others = members.filter { $0 != lostNode }

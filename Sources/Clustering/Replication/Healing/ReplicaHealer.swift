@@ -114,7 +114,8 @@ package final class ReplicaHealer {
         let hasLostNewMember = membership.replicas.contains {
             $0.since == membership.revision && lost.contains($0.node)
         }
-        let hasMajority = membership.replicas.count { !lost.contains($0.node) } > membership.replicas.count / 2
+        let hasMajority =
+            membership.replicas.count { !lost.contains($0.node) } >= majority(of: membership.replicas.count)
         return hasMajority && !hasLostNewMember && age < Self.moveTimeout
     }
 

@@ -137,7 +137,7 @@ package final class RollbackDetector {
         }
         // The metadata does not say whether an added replica votes yet, or whether a leaving one still does.
         let hasChanged = queue.replicas.contains { $0.since > 0 || $0.isLeaving }
-        return hasChanged ? intactCount < nodes.count - 1 : intactCount <= nodes.count / 2
+        return intactCount < (hasChanged ? nodes.count - 1 : majority(of: nodes.count))
     }
 
     private func groupsThatNeed(_ peer: NodeID) -> Int {

@@ -78,7 +78,10 @@ package struct Formation: Sendable {
     private var initialIDs: ArraySlice<NodeID> { configured.prefix(VoterPlanner.voterCount(ofNodes: configured.count)) }
 
     /// How many nodes may be absent when the cluster is bootstrapped. No initial member may be.
-    private var absenceLimit: Int { max(0, configured.count - initialIDs.count - 1) / 2 }
+    private var absenceLimit: Int {
+        let otherCount = configured.count - initialIDs.count
+        return max(0, otherCount - majority(of: otherCount))
+    }
 
     /// A log message that says which nodes this node is waiting for, and why.
     package var waitingFor: String {

@@ -372,7 +372,7 @@ final class MembershipReconciler {
     func hasQuorumWithout(_ peer: NodeID, _ replica: Replica) -> Bool {
         let others = replica.raft.configuration.voters.filter { $0 != peer }
         let caughtUpVoters = others.filter { $0 == shard.node || hasCaughtUp($0, replica) }
-        return shard.upVoters(of: replica, among: caughtUpVoters) >= others.count / 2 + 1
+        return shard.upVoters(of: replica, among: caughtUpVoters) >= majority(of: others.count)
     }
 
     /// Whether a member, or the data directory that will replace it, is reachable and has nearly the whole log.

@@ -123,7 +123,9 @@ package struct VoterPlanner {
 
     private func isLive(_ member: Member) -> Bool { health[member.node]?.isLive ?? false }
 
-    private func hasLiveQuorum(among voters: [Member]) -> Bool { voters.count(where: isLive) > voters.count / 2 }
+    private func hasLiveQuorum(among voters: [Member]) -> Bool {
+        voters.count(where: isLive) >= majority(of: voters.count)
+    }
 
     private func changing(_ member: Member, to role: GroupDescriptor.Role) -> GroupDescriptor {
         var changed = member

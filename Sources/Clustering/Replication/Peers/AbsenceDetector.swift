@@ -131,7 +131,7 @@ package final class AbsenceDetector {
 
     /// Whether most nodes and all voters have answered. Voters are essential: a node can serve while only they hear it.
     private func hasMostAnswers(_ probe: Probe) -> Bool {
-        guard shard.peers.isLargeCluster, probe.answers > shard.peerNodes.count / 2 else { return false }
+        guard shard.peers.isLargeCluster, probe.answers >= majority(of: shard.peerNodes.count) else { return false }
         let members = shard.replicas[.topology]?.descriptor.members ?? []
         return !members.contains { $0.role == .voter && probe.open.contains($0.node) }
     }

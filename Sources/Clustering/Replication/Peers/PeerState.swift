@@ -1,11 +1,16 @@
-import Primitives
-import Topology
+package import PeerLink
+package import Primitives
+package import Topology
 
-struct PeerState {
-    /// Whether a process whose heartbeats have stopped is known to have ended.
-    enum End {
-        /// There is no evidence that the process has ended. It may be paused or partitioned.
-        case open
+/// What this node knows about a peer. Heartbeats, the data connection and the checks of the peer's data directory only
+/// report events to this state machine. Whether the peer works is derived from its state; see <doc:NodeStates>.
+package struct PeerState {
+    package enum Liveness: Sendable {
+        /// The failure detector has no verdict yet.
+        case unheard
+        case up
+        /// The heartbeats have stopped. The process may be paused or partitioned.
+        case suspected
         /// The process announced its shutdown, or its connections were closed by its side or by the network.
         case probablyEnded
         /// It has probably ended, and no other node receives its heartbeats either.

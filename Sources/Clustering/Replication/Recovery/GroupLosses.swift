@@ -125,7 +125,7 @@ extension GroupDescriptor {
 
     private func lacksQuorum(without isLost: (Member) -> Bool) -> Bool {
         let voters = members.filter { $0.role == .voter }
-        return 2 * voters.count(where: isLost) >= voters.count
+        return voters.count { !isLost($0) } < majority(of: voters.count)
     }
 
     /// Returns the configuration that the replica in `directoryID` uses. If a group with permanent learners has lost

@@ -25,8 +25,9 @@ package struct DeclarationPlacer: Sendable {
         replicas.avoided = nodes.alarmed
         let stayingUp = nodes.staying
         let stayingDown = down.filter { !nodes.departing.contains($0) }
+        let stayingSize = max(1, min(size, TopologyLimit.replicas, stayingUp.count + stayingDown.count))
         let members: [NodeID]
-        if 2 * stayingUp.count > max(1, min(size, TopologyLimit.replicas, stayingUp.count + stayingDown.count)) {
+        if stayingUp.count >= majority(of: stayingSize) {
             members = replicas.newGroup(
                 size: size, anchor: stayingUp.first { $0 == anchor }, live: stayingUp, down: stayingDown)
         } else {

@@ -49,7 +49,7 @@ extension Topology {
     package func hasDependentQueues(_ directoryID: StoreID) -> Bool {
         box.state.replaced[directoryID]?.contains { id in
             guard let replicas = box.state.queue(id: id)?.replicas else { return false }
-            return replicas.count { !isReplicaLost(ofQueue: id, on: $0.node) } > replicas.count / 2
+            return replicas.count { !isReplicaLost(ofQueue: id, on: $0.node) } >= majority(of: replicas.count)
         } ?? false
     }
 

@@ -36,7 +36,7 @@ package struct ReplicaPlacer: Sendable {
     mutating func newGroup(size: Int, anchor: NodeID?, live: [NodeID], down: [NodeID] = []) -> [NodeID] {
         let size = max(1, min(size, TopologyLimit.replicas, live.count + down.count))
         var members = anchor.map { [$0] } ?? []
-        var downAllowance = (size - 1) / 2
+        var downAllowance = size - majority(of: size)
         while members.count < size {
             let downCandidate = bestAddition(to: members, among: down)
             guard var next = bestAddition(to: members, among: live) ?? downCandidate else { break }

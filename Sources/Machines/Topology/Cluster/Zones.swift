@@ -24,7 +24,8 @@ extension Topology {
     package func criticalZones(of members: [NodeID]) -> [String] {
         guard hasSeveralZones else { return [] }
         let memberZones = members.compactMap { zone(of: $0) }
-        return Set(memberZones.filter { zone in memberZones.count { $0 == zone } * 2 >= members.count }).sorted()
+        let tolerated = members.count - majority(of: members.count)
+        return Set(memberZones.filter { zone in memberZones.count { $0 == zone } > tolerated }).sorted()
     }
 
     /// Counts the groups that have a critical zone, in some virtual hosts or in all. It visits each distinct list of

@@ -190,7 +190,7 @@ struct CutPowerCommand: LocalSubcommand {
         }
         guard !noWait else { return }
         let members = cluster.members
-        guard 2 * members.count(where: \.isRunning) > members.count else {
+        guard members.count(where: \.isRunning) >= majority(of: members.count) else {
             return Output.say("Started \(targetDescription) again, but a majority of the nodes is still down.")
         }
         for node in nodes { if let remark = try await node.waitUntilReady() { Output.warn(remark) } }

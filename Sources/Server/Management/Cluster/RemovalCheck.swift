@@ -45,7 +45,7 @@ struct RemovalCheck {
             guard isForced else { throw try await refusal(of: removal, offsetsAtRisk) }
             // A group that needs its leaving members for a quorum would never serve again without them.
             let hasMajority = remainingHoldings.allSatisfy { part in
-                part.voters.count { removal.members.contains(NodeID($0)) } > part.voters.count / 2
+                part.voters.count { removal.members.contains(NodeID($0)) } >= majority(of: part.voters.count)
             }
             if isLeavingMemberSilent && hasMajority { forcedRemovals.append(removal) }
         }

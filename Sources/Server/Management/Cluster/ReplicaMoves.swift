@@ -57,7 +57,7 @@ struct ReplicaMoves {
             if !broker.isUp(replica.node) { return "\(name) is down: start it, or remove that member" }
         }
         guard broker.hasQuorum(queue) else { return "it has no quorum" }
-        return broker.topology.hasMajority(of: queue.members, isUp: broker.isUp) ? nil : "too few members are up"
+        return broker.topology.hasMajority(of: queue.members, where: broker.reaches) ? nil : "too few members are up"
     }
 }
 

@@ -58,7 +58,7 @@ struct QueueDiagnoses {
                     (node: node, resource: $0.rawValue)
                 }
             }
-            for peer in topology.nodes where !broker.isUp(peer.id) {
+            for peer in topology.nodes where !broker.reaches(peer.id) {
                 down.updateValue(broker.lastContactLoss(of: peer.id), forKey: peer.id)
             }
         }

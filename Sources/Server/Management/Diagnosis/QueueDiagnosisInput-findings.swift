@@ -27,7 +27,7 @@ extension QueueDiagnosisInput {
                 "The queue's only replica was in a data directory that \(node) has lost. Restore that directory, or "
                     + "delete the queue")
         }
-        let lacksQuorum = members > 1 && members - down.count <= members / 2
+        let lacksQuorum = members > 1 && members - down.count < majority(of: members)
         guard lacksQuorum || members == down.count || !hasLeader else { return nil }
         let names = down.map(\.node)
         let since = down.compactMap(\.since).max()

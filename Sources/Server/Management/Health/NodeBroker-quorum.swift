@@ -18,7 +18,7 @@ extension NodeBroker {
     var metadataCriticalZones: [String] { topology.criticalZones(of: shard.metadataVoters) }
 
     /// Whether this node reaches a majority of the nodes that vote, counting itself.
-    var isInMajority: Bool { topology.hasMajority(of: intendedVoters, isUp: isUp) }
+    var isInMajority: Bool { topology.hasMajority(of: intendedVoters, where: reaches) }
 }
 
 extension ReplicaSet {

@@ -1,6 +1,7 @@
 import Gateway
 import GatewayHost
 import NodeRuntime
+import Primitives
 import QueueHost
 import Replication
 import Topology
@@ -62,7 +63,7 @@ extension NodeView {
                         ? shard.queues.details(of: queue.group, readsHead: false) : nil,
                     stream: shard.queues.streamSummary(of: queue.group),
                     isCritical: queue.members.count > 1
-                        && queue.holders.count { broker.isOnline($0, for: queue) } <= queue.holders.count / 2 + 1,
+                        && queue.holders.count { broker.isOnline($0, for: queue) } <= majority(of: queue.holders.count),
                     delivery: DeliveryStatistics(shard.queues.deliveryStatus(of: queue.group), broker),
                     parked: isLeader ? shard.queues.parkedMessages(of: queue.group) : 0,
                     jobKeys: shard.queues.jobKeyCount(of: queue.group))

@@ -117,7 +117,7 @@ struct RaftStateRequest: NodeRequest {
                 topology: topology, node: broker.nodeID,
                 started: cutOff ?? broker.replication.startedAt,
                 incarnation: main.incarnation, peers: main.peerNodes,
-                reachablePeers: main.peerNodes.filter { main.isUp($0) && main.isLinked($0) },
+                reachablePeers: main.peerNodes.filter { main.reaches($0) },
                 records: records(of: nil, in: main) + groupRecords,
                 replica: ReplicaView(of: group, in: shard) { Nodes.name(of: $0, in: topology) },
                 confirmed: shard.queues.confirmed(in: group))
