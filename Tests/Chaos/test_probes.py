@@ -3,6 +3,7 @@
 A node can be stopped safely once `warren check ready` passes on the last restarted node and `warren check quorum`
 passes on the node to be stopped.
 """
+import concurrent.futures
 import itertools
 import os
 import re
@@ -19,9 +20,9 @@ from channels import PERSISTENT, confirming
 from cluster_state import have_three_voters
 from data_directories import directory
 from last_node import count, recover
-from local_cluster import CLUSTER, NODES, ask, connect, run, wait_for, warren
+from local_cluster import CLUSTER, NODES, ask, connect, exchange, http_port, run, wait_for, warren
 from machine import needs_root
-from single import ROOT
+from single import BINARY, ROOT
 from traffic import PUBLISH_INTERVAL, drain, fill, judge, short
 
 # The messages have 1 MB each, so that copying them takes longer than a node's start.
@@ -197,6 +198,74 @@ def test_rolling_change_of_a_peer_port_loses_no_message(alone):
     confirmed = publisher.stop()
     for queue in queues:
         judge(expected[queue] + confirmed[queue], drain(queue, 3))
+
+
+def start_stop_hook(node, *options):
+    """Starts the first command of the chart's preStop hook."""
+    return subprocess.Popen(
+        [BINARY, "await-online-quorum-plus-one", "--before-stop", "--timeout", "60", *options,
+         "--node", f"http://127.0.0.1:{http_port(node)}"], stderr=subprocess.PIPE, text=True)
+
+
+@pytest.fixture
+def spare_quorum(alone):
+    """A cluster with a queue, in which any one node may stop."""
+    fill(["q"], 10)
+    wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags", 1)), what="all features")
+    for node in NODES:
+        await_check("quorum", node)
+
+
+def test_no_second_node_may_stop_while_one_is_drained(spare_quorum):
+    warren("drain", node=1)
+    for node in (2, 3):
+        assert "(drained: warren-1@" in (health_check_failure("quorum", node) or "passed")
+        for check in ("quorum", "node-is-quorum-critical"):
+            assert exchange(node, f"health/checks/{check}")[0] == 503
+    waited = warren("await-online-quorum-plus-one", "--timeout", 1, node=2, check=False)
+    assert waited.returncode == 1 and "(drained: warren-1@" in waited.stderr
+    # The drained node itself may stop.
+    await_check("quorum", 1, seconds=20)
+    with start_stop_hook(1) as hook:
+        assert hook.stderr.read() == "" and hook.wait() == 0
+    # A hook waits for a drained node as long as for one that is down.
+    with start_stop_hook(2, "--down-timeout", "1") as hook:
+        assert re.fullmatch(".*waiting for .*: drained: warren-1@.*\n.*giving up on .*'q'.*\n", hook.stderr.read())
+        assert hook.wait() == 0
+    with start_stop_hook(2) as hook:
+        assert hook.stderr.readline().startswith("warren: waiting for")
+        warren("revive", node=1)
+        assert "giving up" not in hook.stderr.read() and hook.wait() == 0
+    await_check("quorum", 3, seconds=20)
+
+
+def test_no_second_node_may_stop_while_one_waits_for_its_clients_to_leave(spare_quorum):
+    # This client never answers `connection.close`, so the node keeps replicating for some seconds after the signal.
+    client = connect(1)
+    with concurrent.futures.ThreadPoolExecutor(1) as operator:
+        stopping = operator.submit(run, "Cluster/node", 1, "stop")
+        wait_for(lambda: health_check_failure("quorum", 2), what="an objection")
+        assert ask("nodes", 2)[0].get("being_drained")
+        stopping.result()
+    del client
+
+
+@pytest.mark.parametrize("first_node", ["drained", "gone"])
+def test_stop_hooks_do_not_wait_for_each_other_when_all_nodes_stop(spare_quorum, first_node):
+    """When a StatefulSet is deleted, one pod's hook can have drained its node before the other hooks begin."""
+    def finish(node, hook):
+        with hook:
+            assert hook.wait(20) == 0
+        warren("drain", node=node)
+        run("Cluster/node", node, "stop")
+
+    warren("drain", node=1)
+    second = start_stop_hook(2)
+    assert second.stderr.readline().startswith("warren: waiting for")
+    if first_node == "gone":
+        run("Cluster/node", 1, "stop")
+    with concurrent.futures.ThreadPoolExecutor(2) as kubelet:
+        list(kubelet.map(finish, (2, 3), (second, start_stop_hook(3))))
 
 
 def make_certificate(folder, name):

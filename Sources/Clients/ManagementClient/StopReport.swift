@@ -4,10 +4,17 @@ package import ManagementFormat
 package struct StopReport: Sendable {
     private let answer: JSON
 
-    /// The request needs a login only with `namingQueues`.
+    /// The request tells the node that it is about to stop. With `namingQueues`, it does not, and needs a login.
     package init(_ client: ManagementClient, namingQueues: Bool = false) async throws(ManagementFailure) {
-        answer = try await client.get(["warren", "stop-obstacles"] + (namingQueues ? ["queues"] : []))
+        answer = try await client.get(
+            ["warren", "stop-obstacles"] + (namingQueues ? ["queues"] : []), query: namingQueues ? "" : "stopping=true")
     }
+
+    /// The other nodes that are drained.
+    package var drained: [String] { (answer["drained"]?.array ?? []).map(\.text) }
+
+    /// Whether every other running node is drained, or waits in a stop hook too.
+    package var areOthersStopping: Bool { answer["others_stopping"]?.bool == true }
 
     /// Empty if the node can stop.
     package var obstacles: [StopBlockingReason] {
@@ -31,11 +38,15 @@ package struct StopReport: Sendable {
 
     private func reason(for obstacle: StopBlockingReason) -> String {
         let unreachable = (answer["unreachable"]?.array ?? []).map(\.text).joined(separator: ", ")
+        let causes: [String] = [
+            unreachable.isEmpty
+                ? nil : "no contact with \(unreachable); run 'warren cluster forget' for a node that will not return",
+            drained.isEmpty ? nil : "drained: \(drained.joined(separator: ", "))",
+        ].compactMap { $0 }
         return switch obstacle {
         case .catchingUp: "other members cannot take over yet"
-        case .membersUnavailable where unreachable.isEmpty: "other members are not connected or have no leader"
-        case .membersUnavailable:
-            "no contact with \(unreachable); run 'warren cluster forget' for a node that will not return"
+        case .membersUnavailable where causes.isEmpty: "other members are not connected or have no leader"
+        case .membersUnavailable: causes.joined(separator: "; ")
         case .noQuorum: "this node is not part of a quorum"
         case .tooFewMembers: "fewer than three replicas"
         }

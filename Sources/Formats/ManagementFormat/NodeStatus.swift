@@ -32,6 +32,8 @@ package struct NodeStatus: APIObject {
     /// Whether the node counts as running, but did not report its statistics.
     package var isSilent: Bool { listing.running && process.cluster_links == nil }
 
+    package var isDrained: Bool { process.being_drained == true }
+
     package var alarms: [String] {
         (listing.mem_alarm == true ? ["memory"] : []) + (listing.disk_free_alarm == true ? ["disk"] : [])
     }
@@ -89,7 +91,10 @@ package struct NodeProcess: Codable, Sendable {
     package var sockets_total: UInt64?
     /// The number of threads, the runnable ones, and the limit.
     package var proc_used, run_queue, proc_total: Int?
+    /// Whether the node is in maintenance mode, or is shutting down.
     package var being_drained: Bool?
+    /// True while a stop hook waits on the node, and otherwise nil.
+    package var about_to_stop: Bool?
     package var product_version: String?
     package var cluster_links: [PeerLinkView]?
     /// Why the node is not ready for clients; nil if it is ready, apart from maintenance mode.

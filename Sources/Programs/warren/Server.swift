@@ -179,6 +179,7 @@ struct Server: Service {
     }
 
     private func stop(_ node: NIOLoopBound<RunningNode>, on loop: any EventLoop) async throws {
+        try await loop.submit { node.value.broker.isStopping = true }.get()
         // Shovels and federation links stop first, because they need the broker to settle their messages in flight.
         try await loop.flatSubmit { node.value.stopLinks(on: loop) }.get()
         try await loop.flatSubmit { node.value.replication.handOver() }.get()

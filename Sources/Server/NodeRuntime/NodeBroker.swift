@@ -29,6 +29,10 @@ package final class NodeBroker {
     private(set) var loopHandles: [LoopHandle] = []
     /// The node is out of service: see `drain`.
     package internal(set) var isDrained = false
+    /// Whether the process has begun to shut down.
+    package var isStopping = false
+    /// Until this time, a stop hook counts as waiting on this node.
+    package var stopExpectedUntil = Instant.zero
     /// Whether clients can be served: the metadata is bootstrapped and this node is part of it.
     package private(set) var isReady = false
     /// The policies at the moment when the node became ready, so that monitoring can detect every later change.

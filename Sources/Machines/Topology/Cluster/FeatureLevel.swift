@@ -64,6 +64,7 @@ extension ClusterFeature {
     package static var idleDeadLetters: ClusterFeature { .largeTransactions }
     package static var settledDeadLetters: ClusterFeature { .largeTransactions }
     package static var mqttOffers: ClusterFeature { .largeTransactions }
+    package static var announcedStops: ClusterFeature { .replicatedAutoDelete }
     package static var streamConsumerQueries: ClusterFeature { .replicatedAutoDelete }
 }
 

@@ -23,7 +23,7 @@ struct AwaitQuorumCommand: ReadingCommand {
             """)
     var beforeStop = false
 
-    @Option(help: "With --before-stop, how long to wait for members that are down, in seconds. (default: 120)")
+    @Option(help: "With --before-stop, how many seconds to wait for members that are down or drained. (default: 120)")
     var downTimeout: Int?
 
     @OptionGroup var connection: NodeOptions
@@ -53,11 +53,16 @@ struct AwaitQuorumCommand: ReadingCommand {
         var lastResolvableAt = lastCatchingUpAt
         var reportedObstacles: Set<[StopBlockingReason]> = []
         var lines: [String] = []
+        var hasSeenDrainedNode = false
         let mayStop = try await Polling.wait(seconds: timeout) { () async throws(ManagementFailure) in
             let report = try await fetchStopReport(client)
             let obstacles = report.obstacles
             let now = ContinuousClock.now
             lines = report.lines
+            // If the whole cluster is being stopped, the node that was drained first will not return. Without this
+            // rule, all others would wait for it until the timeout.
+            if !report.drained.isEmpty { hasSeenDrainedNode = true }
+            if hasSeenDrainedNode && report.areOthersStopping { return true }
             if obstacles.contains(.catchingUp) { lastCatchingUpAt = now }
             let membersMayReturn = now - lastCatchingUpAt < .seconds(downTimeout ?? 120)
             guard obstacles.contains(.catchingUp) || (obstacles.contains(.membersUnavailable) && membersMayReturn)

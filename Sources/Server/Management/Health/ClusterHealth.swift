@@ -100,7 +100,7 @@ struct ClusterHealth {
         return Answer(
             node: name, nodes: nodes.count, in_majority: isInMajority, foreign_nodes: await view.foreignNodes.names,
             unreachable: nodes.filter { !$0.running }.map(\.name), not_ready: unreadyNodes.map(\.name),
-            drained: running.filter { $0.being_drained == true }.map(\.name), missing_links: nodes.unlinkedPairs,
+            drained: running.filter(\.isDrained).map(\.name), missing_links: nodes.unlinkedPairs,
             alarms: alarms, fault_tolerance: tolerance.metadataFailures,
             queue_fault_tolerance: lowestTolerance?.key,
             least_tolerant_queues: lowestTolerance?.value ?? 0, leaderless_count: queues.leaderlessCount,

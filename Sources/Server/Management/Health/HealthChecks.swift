@@ -189,12 +189,16 @@ struct HealthChecks {
             HealthCheckResult.Component($0)
         }
         guard !atRisk.isEmpty || !queues.isEmpty else { return HealthCheckResult() }
+        let ownID = try await view.read { $0.nodeID.rawValue }
+        let causes: [(label: String, names: [String])] = [
+            ("not connected", nodes.missingPeerLinks), ("not up to date", nodes.laggingNodes),
+            ("not responding", nodes.silentNodes),
+            ("drained", nodes.filter { $0.isDrained && $0.id != ownID }.map(\.name)),
+        ]
         var verdict = HealthCheckResult(
             "There are quorum queues that would lose their quorum if the target node is shut down"
-                + (nodes.missingPeerLinks.isEmpty
-                    ? "" : " (not connected: \(nodes.missingPeerLinks.joined(separator: ", ")))")
-                + (nodes.laggingNodes.isEmpty ? "" : " (not up to date: \(nodes.laggingNodes.joined(separator: ", ")))")
-                + (nodes.silentNodes.isEmpty ? "" : " (not responding: \(nodes.silentNodes.joined(separator: ", ")))"))
+                + causes.filter { !$0.names.isEmpty }.map { " (\($0.label): \($0.names.joined(separator: ", ")))" }
+                .joined())
         verdict.queues = atRisk
         return verdict
     }

@@ -21,7 +21,8 @@ extension [NodeStatus] {
     }
 
     /// For each node, the peers that it cannot count on for a quorum. A node that is silent, or has non-voting or
-    /// lagging replicas, counts as disconnected from all others, because the affected groups are unknown here.
+    /// lagging replicas, counts as disconnected from all others, because the affected groups are unknown here. So does
+    /// a drained node, which may stop at any moment.
     package var unlinkedPeers: [NodeID: Set<NodeID>] {
         var unlinkedPeers: [NodeID: Set<NodeID>] = [:]
         for node in self {
@@ -30,7 +31,7 @@ extension [NodeStatus] {
                 filter { missing.contains($0.name) }.compactMap { $0.id.map { NodeID($0) } })
         }
         let nodes = compactMap { $0.id.map { NodeID($0) } }
-        for suspect in self where suspect.isSilent || suspect.voteless_copies ?? 0 > 0 || suspect.hasLaggingReplicas {
+        for suspect in self where suspect.mayBeMissingFromQuorums {
             guard let id = suspect.id.map({ NodeID($0) }) else { continue }
             for other in nodes where other != id {
                 unlinkedPeers[other, default: []].insert(id)
@@ -51,4 +52,8 @@ extension [NodeStatus] {
 
 extension NodeStatus {
     fileprivate var hasLaggingReplicas: Bool { self.late_copies ?? 0 > 0 }
+
+    fileprivate var mayBeMissingFromQuorums: Bool {
+        isSilent || isDrained || self.voteless_copies ?? 0 > 0 || hasLaggingReplicas
+    }
 }

@@ -14,6 +14,8 @@ struct StopObstacles {
     private static let maxListedQueues = 10
     /// How long peers may take to report their state.
     private static let timeout = Interval.milliseconds(500)
+    /// How long a stop hook counts as waiting after its last request. It asks several times a second.
+    private static let hookLifetime = Interval.seconds(3)
 
     let view: NodeView
 
@@ -21,6 +23,10 @@ struct StopObstacles {
         /// The keys are the raw values of `StopBlockingReason`.
         var obstacles: [String: AffectedGroups] = [:]
         var unreachable: [String] = []
+        /// The other nodes that are drained. They count like unreachable ones.
+        var drained: [String] = []
+        /// Whether every other running node is drained or has a waiting stop hook.
+        var others_stopping = false
     }
 
     private struct AffectedGroups: Encodable, Sendable {
@@ -31,8 +37,11 @@ struct StopObstacles {
 
     /// A stop hook must work without a login, because a node that has not joined a cluster has no users.
     func addOpenRoutes(to group: RouterGroup<ManagementContext>) {
-        group.get("warren/stop-obstacles") { _, _ in
-            try await view.scan(in: view.lanes.health) { try await answer(for: .nobody) }
+        group.get("warren/stop-obstacles") { request, _ in
+            if request.uri.queryParameters["stopping"] == "true" {
+                try await view.read { $0.stopExpectedUntil = Instant.now + StopObstacles.hookLifetime }
+            }
+            return try await view.scan(in: view.lanes.health) { try await answer(for: .nobody) }
         }
     }
 
@@ -43,13 +52,19 @@ struct StopObstacles {
     private func answer(for principal: Principal) async throws -> Answer {
         let nodes = try await Nodes(view: view).list(within: StopObstacles.timeout)
         guard nodes.count > 1 else { return Answer() }
+        let ownID = try await view.read { $0.nodeID.rawValue }
+        let others = nodes.filter { $0.running && $0.id != ownID }
+        let drained = others.filter(\.isDrained)
+        let drainedIDs = Set(drained.compactMap { $0.id.map { NodeID($0) } })
         let unlinked = nodes.unlinkedPeers
         let groups = try await view.mapReplicas { $1.readiness.groupsThatNeedThisNode(among: $0, apart: unlinked) }
         let obstacles = try await view.mapInTimeSlices(Array(groups.joined())) { group, broker in
-            (group, StopObstacles.obstacle(of: group, broker))
+            (group, StopObstacles.obstacle(of: group, without: drainedIDs, broker))
         }
         let topology = try await view.read { $0.topology }
-        var answer = Answer(unreachable: nodes.filter { !$0.running }.map(\.name))
+        var answer = Answer(
+            unreachable: nodes.filter { !$0.running }.map(\.name), drained: drained.map(\.name),
+            others_stopping: others.allSatisfy { $0.isDrained || $0.about_to_stop == true })
         for case (let group, let obstacle?) in obstacles {
             var affected = answer.obstacles[obstacle.rawValue] ?? AffectedGroups()
             if group == .topology { affected.metadata = true } else { affected.queue_count += 1 }
@@ -64,7 +79,9 @@ struct StopObstacles {
     }
 
     /// Returns nil for a queue that has been deleted.
-    private static func obstacle(of group: GroupID, _ broker: NodeBroker) -> StopBlockingReason? {
+    private static func obstacle(
+        of group: GroupID, without drained: Set<NodeID>, _ broker: NodeBroker
+    ) -> StopBlockingReason? {
         // Count the intended members, because a group has fewer voters while it replaces a lost disk.
         let members: [NodeID]
         let leader: NodeID?
@@ -79,7 +96,7 @@ struct StopObstacles {
         let others = members.filter { $0 != broker.nodeID }
         return StopBlockingReason(
             members: members.count, others: others.count,
-            connected: others.count { broker.shard.states[$0] == .serving },
-            hasLeader: leader.map { broker.isUp($0) } ?? false)
+            connected: others.count { broker.shard.states[$0] == .serving && !drained.contains($0) },
+            hasLeader: leader.map { broker.reaches($0) } ?? false)
     }
 }

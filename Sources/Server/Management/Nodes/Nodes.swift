@@ -153,7 +153,10 @@ struct NodeStatsRequest: NodeRequest {
             ownStatistics.process.fd_used = descriptors.open
             ownStatistics.process.fd_total = descriptors.limit
             ownStatistics.process.sockets_used = connections.reduce(0, +)
-            ownStatistics.process.being_drained = broker.isDrained
+            ownStatistics.process.being_drained = broker.isDrained || broker.isStopping
+            if Instant.now < broker.stopExpectedUntil && broker.topology.isEnabled(.announcedStops) {
+                ownStatistics.process.about_to_stop = true
+            }
             ownStatistics.process.product_version = Release.version
             ownStatistics.process.proc_used = threads.all
             ownStatistics.process.run_queue = threads.running
