@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import signal
+import socket
 
 import amqp
 import pika
@@ -11,7 +12,7 @@ import pytest
 from cluster_state import leader, members
 from conftest import discard_cluster
 from leader_faults import pid_of
-from local_cluster import ask, connect, exchange, http_port, run, wait_for, warren
+from local_cluster import CLUSTER, ask, connect, exchange, http_port, run, wait_for, warren
 from machine import needs_root
 from protocols import PROTOCOLS, TIMEOUT, EndedByServer, publish
 from scraping import scrape_port, total
@@ -248,18 +249,32 @@ def test_node_in_a_minority_keeps_a_publish_that_precedes_an_acknowledgement(sta
     isolated_client.connection.close()
 
 
-def test_a_setting_closes_and_refuses_the_connections_of_a_node_in_a_minority(start_cluster, log_in, tmp_path):
+def open_ports(node):
+    """The protocols for which a load balancer's port check passes."""
+    def accepts(port):
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    return {protocol.name for protocol in PROTOCOLS if accepts(protocol.local_port(node))}
+
+
+@pytest.fixture
+def closing_cluster(start_cluster, tmp_path):
     (tmp_path / "close.conf").write_text("cluster.close_connections_in_minority = true\n")
     start_cluster("--config", tmp_path / "close.conf")
+
+
+def test_a_setting_closes_and_refuses_the_connections_of_a_node_in_a_minority(closing_cluster, log_in):
     clients = [log_in(name, 1) for name in BY_NAME]
     healthy = log_in("amqp", 2)
     run("Chaos/partition", 1)
     for client in clients:
         with pytest.raises(EndedByServer):
             client.receive()
-    with pytest.raises((EndedByServer, ConnectionError)):
-        log_in("amqp", 1)
-    assert not ask("warren/health", 1)["in_majority"]
+    wait_for(lambda: not open_ports(1), what="closed ports")
+    assert open_ports(2) == set(BY_NAME)
+    health = ask("warren/health", 1)
+    assert not health["in_majority"] and not health["configuration_faults"]
     healthy.declare("orders")
     run("Chaos/heal")
 
@@ -268,6 +283,34 @@ def test_a_setting_closes_and_refuses_the_connections_of_a_node_in_a_minority(st
             return log_in("amqp", 1)
 
     publish(wait_for(reconnect, what="a connection to the healed node"), "orders", b"after the partition")
+    wait_for(lambda: open_ports(1) == set(BY_NAME), what="open ports")
+
+
+def test_listeners_stay_closed_until_the_node_is_both_revived_and_in_a_majority(closing_cluster, log_in):
+    def times_logged(text):
+        return (CLUSTER / "node-1/log").read_text().count(text)
+
+    warren("drain", node=1)
+    run("Chaos/partition", 1)
+    wait_for(lambda: times_logged("clients cannot be served"), what="the minority")
+    request_change(1, "POST", "maintenance/revive", {})
+    assert exchange(1, "health/checks/is-in-service")[0] == 200
+    # The listeners follow the log line by one tick.
+    wait_for(lambda: not open_ports(1), what="closed ports")
+    run("Chaos/heal")
+    wait_for(lambda: open_ports(1) == set(BY_NAME), what="open ports")
+
+    returns = times_logged("clients are served again")
+    run("Chaos/partition", 1)
+    wait_for(lambda: not open_ports(1), what="closed ports")
+    request_change(1, "POST", "maintenance/drain", {})
+    run("Chaos/heal")
+    wait_for(lambda: times_logged("clients are served again") > returns, what="the majority")
+    wait_for(lambda: exchange(2, "health/checks/ready-to-serve-clients")[0] == 200 and ask("nodes", 2)[0]["running"])
+    assert not open_ports(1)
+    warren("revive", node=1)
+    wait_for(lambda: open_ports(1) == set(BY_NAME), what="open ports")
+    log_in("amqp", 1).declare("orders")
 
 
 def reported_lengths(node, queue):

@@ -189,7 +189,7 @@ package final class GatewayLoop {
     ) -> GatewayConnection? {
         if isShuttingDown { return nil }
         let isRemote = transport != nil && transport?.principal == nil
-        if isRemote && lease.status.isInMinority && configuration.closesConnectionsInMinority { return nil }
+        if isRemote && refusesClientsInMinority { return nil }
         guard connectionCount.admit(limit: configuration.connectionLimit + GatewayLoop.extraConnections) else {
             logger.warning(
                 "connection refused: connection limit reached", metadata: ["connection": "\(endpoints.name)"])

@@ -263,7 +263,7 @@ final class RunningNode {
             {
                 logger.warning("guest may only connect via loopback, because \(limit.rawValue); see default_user")
             }
-            // A node that is revived after a drain becomes ready again.
+            // A node becomes ready again when it is revived, or reopens its listeners after a partition.
             if let loop = broker.loop, loop.linkSupervisor == nil {
                 let dialer = NIOLinkDialer(eventLoop: main, authorities: configuration.linkAuthorities)
                 LinkSupervisor(

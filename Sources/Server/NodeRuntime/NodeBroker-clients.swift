@@ -8,10 +8,10 @@ import Replication
 extension NodeBroker {
     private static let listenRetryDelay = TimeAmount.milliseconds(100)
 
-    /// Opens a listener, unless the node is drained or the listener is open already.
+    /// Opens a listener, unless the node is drained or cut off, or the listener is open already.
     ///
-    /// - Returns: a future that fails if the address cannot be bound. A node that returns from `drain` held the address
-    ///   a moment ago, so it retries in the background instead.
+    /// - Returns: a future that fails if the address cannot be bound. A node that reopens its listeners held the
+    ///   address a moment ago, so it retries in the background instead.
     package func listen(_ listener: ListenerDescription) -> EventLoopFuture<Void> {
         let succeededFuture = replication.eventLoop.makeSucceededVoidFuture()
         guard let main = gateways?.main, !isOpen(listener) else { return succeededFuture }
@@ -20,8 +20,9 @@ extension NodeBroker {
             main.isShuttingDown = true
             return succeededFuture
         }
+        guard !isCutOff else { return succeededFuture }
         let openFuture = open(listener)
-        guard main.isShuttingDown else { return openFuture }
+        guard isReopening else { return openFuture }
         let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
         openFuture.whenFailure { [logger = main.logger] error in
             logger.error(
@@ -35,9 +36,9 @@ extension NodeBroker {
         let boundSelf = NIOLoopBound(self, eventLoop: replication.eventLoop)
         replication.eventLoop.scheduleTask(in: NodeBroker.listenRetryDelay) {
             let node = boundSelf.value
-            guard let main = node.gateways?.main, !node.isDrained, !main.isShuttingDown, !node.isOpen(listener) else {
-                return
-            }
+            guard let main = node.gateways?.main, !node.isDrained, !node.isCutOff, !main.isShuttingDown,
+                !node.isOpen(listener)
+            else { return }
             node.open(listener).whenFailure { _ in boundSelf.value.retry(listener) }
         }
     }
@@ -87,11 +88,30 @@ extension NodeBroker {
             try listener.addHandlers(to: channel, gateway: gateway, outgoing: outgoing.value, logger: logger)
             balancer.assigned(to: channel.eventLoop, until: channel.closeFuture)
         }.map { _ in
-            // The node may have been drained while the address was being bound.
-            if let main = boundSelf.value.gateways?.main, boundSelf.value.isDrained, main.isShuttingDown {
+            // The node may have been drained or cut off while the address was being bound.
+            let node = boundSelf.value
+            if let main = node.gateways?.main, node.isCutOff || node.isDrained && main.isShuttingDown {
                 main.stopListening()
             }
         }
+    }
+
+    /// With `cluster.close_connections_in_minority`, closes the listeners while the node is in a minority. A load
+    /// balancer that checks only the port would otherwise keep sending clients to a node that refuses them all.
+    func followMajority() {
+        guard let main = gateways?.main, main.refusesClientsInMinority != isCutOff else { return }
+        isCutOff.toggle()
+        if isCutOff {
+            main.stopListening()
+        } else if isReady && !main.isShuttingDown {
+            reopenListeners()
+        }
+    }
+
+    private func reopenListeners() {
+        isReopening = true
+        onReady?()
+        isReopening = false
     }
 
     /// Runs `body` on each event loop with its gateway, and collects the results. The main loop's result is first.
@@ -137,9 +157,8 @@ extension NodeBroker {
     /// Reopens the listeners if a drain has closed them.
     private func reopen() {
         guard let main = gateways?.main, main.isShuttingDown, !isDrained else { return }
-        // `isShuttingDown` must still be set here, so that `listen` retries an address that it cannot bind yet.
-        onReady?()
         main.reopen()
+        reopenListeners()
     }
 
     package func stop() -> EventLoopFuture<Void> {

@@ -33,13 +33,17 @@ package final class NodeBroker {
     package var isStopping = false
     /// Until this time, a stop hook counts as waiting on this node.
     package var stopExpectedUntil = Instant.zero
+    /// Whether the listeners are closed because the node is in a minority: see `followMajority`.
+    package internal(set) var isCutOff = false
+    /// Set while `onReady` reopens listeners, whose addresses the node held before.
+    var isReopening = false
     /// Whether clients can be served: the metadata is bootstrapped and this node is part of it.
     package private(set) var isReady = false
     /// The policies at the moment when the node became ready, so that monitoring can detect every later change.
     package private(set) var initialPolicies: Set<PolicyRecord>?
     /// Why optional listeners that the gateways do not own could not be opened.
     package var bindFailures: [String] = []
-    /// Called when clients can be served: at the start, and after `revive`.
+    /// Called when clients can be served: at the start, after `revive`, and when a majority is back.
     package var onReady: (() -> Void)?
     /// Set before startup if the node has definitions to load, and cleared once they are loaded. While it is set, the
     /// node neither serves clients nor bootstraps a cluster.
@@ -159,7 +163,10 @@ extension NodeBroker: NodeDelegate {
     }
 
     package func observe(_ event: NodeEvent) {
-        if case .tick = event { updateReadiness() }
+        if case .tick = event {
+            followMajority()
+            updateReadiness()
+        }
         wiring.handle(GatewayEvent(event))
     }
 }

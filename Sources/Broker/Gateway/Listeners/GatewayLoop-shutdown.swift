@@ -1,4 +1,7 @@
 extension GatewayLoop {
+    /// Whether the node is in a minority, and is configured to send its clients elsewhere then.
+    package var refusesClientsInMinority: Bool { lease.isInMinority && configuration.closesConnectionsInMinority }
+
     package func stopListening() {
         for listener in listeners { listener.close() }
         listeners.removeAll()

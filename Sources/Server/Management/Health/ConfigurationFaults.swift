@@ -33,8 +33,10 @@ package struct ConfigurationFaults: Sendable {
     }
 
     private func unboundListeners(_ broker: NodeBroker) -> [String] {
-        // The readiness check covers a node that is starting, drained or stopping.
-        guard broker.isReady, !broker.isDrained, let loop = broker.loop, !loop.isShuttingDown else { return [] }
+        // The readiness check covers a node that is starting, drained, cut off or stopping.
+        guard broker.isReady, !broker.isDrained, !broker.isCutOff, let loop = broker.loop, !loop.isShuttingDown else {
+            return []
+        }
         return listeners.filter { kind, address in
             // Sockets report resolved hosts, so match by kind and port, excluding other listeners' exact addresses.
             let otherAddresses = listeners.map(\.address).filter { $0 != address }
