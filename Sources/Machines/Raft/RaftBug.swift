@@ -35,6 +35,8 @@ package enum RaftBug: Sendable {
     case transfersBlindly
     /// A leader answers a read before a quorum has confirmed its leadership.
     case readsWithoutEcho
+    /// After a forced recovery, a replica that is no member campaigns like a learner.
+    case leadsAsStranger
     case promotesAtOnce
     case appliesUncommitted
     case installsBeforeDurable

@@ -7,13 +7,17 @@ public struct RaftConfiguration: Hashable, Sendable {
     public let voters: [NodeID]
     /// Members that receive the log, count towards no quorum and never campaign. Ascending, distinct, and not voters.
     public let learners: [NodeID]
+    /// Whether the group has one more voter: an earlier replica on this node, such as on a lost disk. It cannot be
+    /// listed, because the core would mistake it for itself, but the other members include it in their quorum.
+    public let hasFormerSelf: Bool
 
     /// - Precondition: at most 7 voters and 31 learners, all distinct; any order.
-    public init(voters: [NodeID], learners: [NodeID] = []) {
+    public init(voters: [NodeID], learners: [NodeID] = [], hasFormerSelf: Bool = false) {
         precondition(voters.count <= RaftLimits.voters, "a group has at most 7 voters")
         precondition(learners.count <= RaftLimits.learners, "a group has at most 31 learners")
         self.voters = voters.sorted()
         self.learners = learners.sorted()
+        self.hasFormerSelf = hasFormerSelf
         let all = members
         for position in all.indices.dropFirst() {
             precondition(all[position - 1] < all[position], "a member is named twice")
@@ -21,7 +25,7 @@ public struct RaftConfiguration: Hashable, Sendable {
     }
 
     /// The size of a majority of the voters.
-    public var quorum: Int { voters.count / 2 + 1 }
+    public var quorum: Int { majority(of: voters.count + (hasFormerSelf ? 1 : 0)) }
 
     /// Voters and learners, ascending.
     public var members: [NodeID] { (voters + learners).sorted() }

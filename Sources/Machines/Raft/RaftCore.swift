@@ -135,7 +135,12 @@ public struct RaftCore: Sendable {
 
     /// Whether this replica may campaign: it is a voter, its hard state is trusted, and it is eligible to lead.
     public var canCampaign: Bool {
-        mayVote && eligibility.mayCampaign && (ownVoterIndex != nil || isLeaving || eligibility.mayLeadAsLearner)
+        mayVote && eligibility.mayCampaign && (ownVoterIndex != nil || isLeaving || leadsAsLearner)
+    }
+
+    /// A replica that no configuration lists, such as one on a replacement disk, is no learner and must not lead.
+    private var leadsAsLearner: Bool {
+        eligibility.mayLeadAsLearner && (configuration.learners.contains(id) || planted(.leadsAsStranger))
     }
 
     /// Whether an uncommitted entry removes this replica from the voters. It may have the longest log, so that no other

@@ -78,7 +78,8 @@ package struct GroupDescriptor: Hashable, Sendable {
         let relevantMembers = members.filter { $0.node != own.node || $0.isSame(as: own) }
         return RaftConfiguration(
             voters: relevantMembers.filter { $0.role == .voter }.map(\.node),
-            learners: relevantMembers.filter { $0.role == .learner }.map(\.node))
+            learners: relevantMembers.filter { $0.role == .learner }.map(\.node),
+            hasFormerSelf: member(own.node).map { $0.role == .voter && !$0.isSame(as: own) } ?? false)
     }
 }
 
