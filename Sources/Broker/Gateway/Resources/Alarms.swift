@@ -110,7 +110,7 @@ package final class Alarms {
         alarmsByNode[node.nodeID] = monitor.state.alarms
         node.setAlarmedNodes(alarmedNodes)
         if monitor.state.alarms.contains(.memory) { DeduplicationKeyLimiter.run(on: gateway) }
-        setActive(ClusterAlarms(alarmsByNode, on: node.nodeID, clusterSize: node.topology.nodes.count))
+        setActive(ClusterAlarms(alarmsByNode, on: node.nodeID, clusterSize: node.members.count))
     }
 
     /// Raises or clears the alarms that block publishers. A connection that publishes during an alarm has to wait, and
