@@ -365,14 +365,15 @@ struct QueueModel {
         if isRefused { records.refused.insert(number) }
         let isMoved = job?.header.action == .move
         if isMoved && checkRepeat(ofMoved: number, at: position, options, commandID, isRefused: isRefused) { return }
+        // A repeat of a stored message is dropped, so it overtakes nothing.
+        let isRepeat = options.publishingID.map { numbered.knows($0) } ?? false
+        if isRepeat && !isRefused { return }
         // Moved messages keep their order as dead letters do, except delayed ones, which are never refused for length.
         let isBehindRefusal =
             !(isMoved && options.delay != nil)
             && checkDeadLetterOrder(options, commandID.session, commandID.sequence, isRefused: isRefused)
-        if let id = options.publishingID {
-            if numbered.knows(id) { return }
-            if !isRefused { numbered.record(id) }
-        }
+        if isRepeat { return }
+        if let id = options.publishingID, !isRefused { numbered.record(id) }
         if getsDeadLetters {
             // A message can die more than once. `DeadLetterCheck` looks for duplicates.
         } else if deadLetters.refused.contains(stamp.message) || isMoved && work.jobs.deletedMessages.contains(number) {

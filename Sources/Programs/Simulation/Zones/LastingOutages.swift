@@ -31,6 +31,11 @@ struct LastingOutages: SimulationComponent {
         let zone = cluster.zone(around: node)
         let others = nodes.filter { !zone.contains($0) }
         let gateway = try script.unwrap(pick(others), "node in another zone")
+        // A node that was removed and added again gets no replicas until a late order of its departure has expired.
+        let placer = try script.process(node)
+        try eventually("no node is departing", invariant: "liveness", within: .seconds(120)) {
+            nodes.first { placer.shard.topology.isDeparting($0, at: placer.wall) }.map { "\($0) is departing" }
+        }
         let queue = try ScriptedQueue(script, placedBy: node)
         try script.require(
             layout.spread(of: queue.record.members) == 3, invariant: "placement",
