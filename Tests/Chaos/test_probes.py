@@ -19,6 +19,7 @@ import pytest
 from channels import PERSISTENT, confirming
 from cluster_state import have_three_voters
 from data_directories import directory
+from http_requests import http_request
 from last_node import count, recover
 from local_cluster import CLUSTER, NODES, ask, connect, exchange, http_port, run, wait_for, warren
 from machine import needs_root
@@ -248,6 +249,21 @@ def test_no_second_node_may_stop_while_one_waits_for_its_clients_to_leave(spare_
         assert ask("nodes", 2)[0].get("being_drained")
         stopping.result()
     del client
+
+
+def test_a_hook_waits_for_a_crashed_node_beside_a_drained_one(spare_quorum):
+    warren("drain", node=3)
+    run("Cluster/node", 2, "kill")
+    wait_for(lambda: exchange(1, "health/checks/ready-to-serve-clients")[0] == 200, what="a leader")
+    with start_stop_hook(1, "--down-timeout", "1") as hook:
+        assert "giving up" in hook.stderr.read() and hook.wait() == 0
+
+
+def test_a_request_from_elsewhere_announces_no_stop(spare_quorum):
+    url = f"http://127.0.0.1:{http_port(2)}/api/warren/stop-obstacles?stopping=true"
+    for headers, is_stopping in (({"X-Forwarded-For": "192.0.2.1"}, False), ({}, True)):
+        assert http_request(None, url, headers=headers)[0] == 200
+        assert bool(ask("nodes", 1)[1].get("about_to_stop")) == is_stopping
 
 
 @pytest.mark.parametrize("first_node", ["drained", "gone"])

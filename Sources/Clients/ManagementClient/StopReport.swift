@@ -10,6 +10,8 @@ package struct StopReport: Sendable {
             ["warren", "stop-obstacles"] + (namingQueues ? ["queues"] : []), query: namingQueues ? "" : "stopping=true")
     }
 
+    package var unreachable: [String] { (answer["unreachable"]?.array ?? []).map(\.text) }
+
     /// The other nodes that are drained.
     package var drained: [String] { (answer["drained"]?.array ?? []).map(\.text) }
 
@@ -37,7 +39,7 @@ package struct StopReport: Sendable {
     }
 
     private func reason(for obstacle: StopBlockingReason) -> String {
-        let unreachable = (answer["unreachable"]?.array ?? []).map(\.text).joined(separator: ", ")
+        let unreachable = self.unreachable.joined(separator: ", ")
         let causes: [String] = [
             unreachable.isEmpty
                 ? nil : "no contact with \(unreachable); run 'warren cluster forget' for a node that will not return",

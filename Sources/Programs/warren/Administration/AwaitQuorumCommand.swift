@@ -53,16 +53,21 @@ struct AwaitQuorumCommand: ReadingCommand {
         var lastResolvableAt = lastCatchingUpAt
         var reportedObstacles: Set<[StopBlockingReason]> = []
         var lines: [String] = []
-        var hasSeenDrainedNode = false
+        var drained: Set<String> = []
+        var allStoppingSince: ContinuousClock.Instant?
         let mayStop = try await Polling.wait(seconds: timeout) { () async throws(ManagementFailure) in
             let report = try await fetchStopReport(client)
             let obstacles = report.obstacles
             let now = ContinuousClock.now
             lines = report.lines
             // If the whole cluster is being stopped, the node that was drained first will not return. Without this
-            // rule, all others would wait for it until the timeout.
-            if !report.drained.isEmpty { hasSeenDrainedNode = true }
-            if hasSeenDrainedNode && report.areOthersStopping { return true }
+            // rule, all others would wait for it until the timeout. A node that has merely crashed may return.
+            drained.formUnion(report.drained)
+            if !drained.isEmpty && report.areOthersStopping && drained.isSuperset(of: report.unreachable) {
+                allStoppingSince = allStoppingSince ?? now
+            }
+            // The other hooks must see this one before its node is gone.
+            if let allStoppingSince { return now - allStoppingSince >= .seconds(1) }
             if obstacles.contains(.catchingUp) { lastCatchingUpAt = now }
             let membersMayReturn = now - lastCatchingUpAt < .seconds(downTimeout ?? 120)
             guard obstacles.contains(.catchingUp) || (obstacles.contains(.membersUnavailable) && membersMayReturn)

@@ -37,8 +37,11 @@ struct StopObstacles {
 
     /// A stop hook must work without a login, because a node that has not joined a cluster has no users.
     func addOpenRoutes(to group: RouterGroup<ManagementContext>) {
-        group.get("warren/stop-obstacles") { request, _ in
-            if request.uri.queryParameters["stopping"] == "true" {
+        group.get("warren/stop-obstacles") { request, context in
+            // The announcement can end other nodes' hooks, so it must come from this machine.
+            let origin = context.origin(of: request)
+            let isLocal = origin == .loopback || origin != .forwarded && context.hasArrived(at: context.host)
+            if isLocal && request.uri.queryParameters["stopping"] == "true" {
                 try await view.read { $0.stopExpectedUntil = Instant.now + StopObstacles.hookLifetime }
             }
             return try await view.scan(in: view.lanes.health) { try await answer(for: .nobody) }
