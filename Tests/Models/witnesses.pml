@@ -4,22 +4,23 @@
 
    No confirmed message may be lost, with two exceptions. Either the machine was restored with its memory. Or the
    snapshot is from the node's last count of contact with a peer that it hears at its start, or from its next W counts
-   of work, and it hears no peer that has the message. A graceful stop of that peer ends the second exception. Neither
-   applies to a copy, or while the disk or the memory could know of the rollback. Ghosts decide this, and the rule never
-   reads them.
+   of work, and it hears no peer that has the message. A graceful stop of that peer, while the node runs, ends the
+   second exception. Neither applies to a copy, or while the disk or the memory could know of the rollback. Ghosts
+   decide this, and the rule never reads them.
 
    WITHOUT names one part to drop:
    WITNESSES    all of them: a restarted node votes unless a peer or the copy stamp objects, as in 0.5.0
    EXCEPTIONS   the two exceptions
    MEMORY       a node whose memory is ahead of its log waits for all peers
-   ERASURE      a node that stops gracefully while a majority goes on erases the counts that it has stored
+   ERASURE      a node that stops gracefully while a majority goes on erases the counts of its running peers
    IDLING       a count also advances in an idle majority
    SENDERS      only the counts of trusted nodes are stored
    MARK         a known rollback is marked on the disk, until the node has caught up
    REPORTS      a node supports no candidate whose log is behind one that it heard of at its start
-   CATCHING_UP  until its logs have reached those reports, a trusted node only votes and replicates
-   MAJORITY     a node and its unwitnessed witnesses must be a majority
+   CATCHING_UP  until its logs have reached those reports, a trusted node gains no witness and keeps its mark
+   MAJORITY     a node and its witnesses must be a majority
 
+   Warren has neither of the first two:
    SINGLE    one trusted witness is enough, which is unsafe if two of five disks are restored
    TAGS      a count that is reached again after a restore differs from the first, which matters at a second restore
    RESTORES  how often a disk is restored
@@ -39,7 +40,7 @@
    holds: -DRESTORES=1
    holds: -DFIRST=1 -DROWS=4 -DW=4 -DRESTORES=0
    holds: -DFIRST=5 -DROWS=8
-   holds: -DN=5 -DDISKS=2 -DSINGLE=0
+   holds: -DN=5 -DDISKS=2
    fails: -DWITHOUT=WITNESSES
    fails: -DWITHOUT=EXCEPTIONS
    fails: -DWITHOUT=MEMORY
@@ -49,7 +50,7 @@
    fails: -DWITHOUT=MARK
    fails: -DWITHOUT=REPORTS
    fails: -DWITHOUT=CATCHING_UP
-   fails: -DN=5 -DDISKS=2 -DSINGLE=0 -DWITHOUT=MAJORITY
+   fails: -DN=5 -DDISKS=2 -DWITHOUT=MAJORITY
    fails: -DN=5 -DDISKS=2 -DSINGLE=1
    fails: -DRESTORES=2 -DTAGS=0 */
 #ifndef N
@@ -68,7 +69,7 @@
 #define RESTORES 1
 #endif
 #ifndef SINGLE
-#define SINGLE 1
+#define SINGLE 0
 #endif
 #ifndef TAGS
 #define TAGS 0
@@ -132,8 +133,9 @@
 #define QUIET(n, p) quiet[(n) * N + (p)]
 #define EXCEEDS(a, b, n) (a[AT(n, 0)] > b[AT(n, 0)] || a[AT(n, GROUPS - 1)] > b[AT(n, GROUPS - 1)])
 #define STALE(n) EXCEEDS(owed, log, n)
-/* The node counts, has its count stored, writes its memory, and can be a single witness. */
+/* The node gains witnesses, writes its memory, and can be a single witness. */
 #define CURRENT(n) (IN(trusted, n) && !(HAS(CATCHING_UP) && HAS(REPORTS) && EXCEEDS(reported, log, n)))
+#define SENDS(n, p) (CURRENT(n) || IN(trusted, n) && STORED(p, n) + W > count[n] && STORED(p, n) <= count[n])
 #define WAITS(n) (state[n] == UNWITNESSED || state[n] == OUTDATED)
 #define FAR (W + 1)
 #define MAY_GO_BACK(n) (n < DISKS && restores[n] < RESTORES)
@@ -175,8 +177,10 @@ inline mark(n) {
 inline stop(n, graceful) {
     if
     :: graceful && QUORUM(trusted & ~(1 << n), 0) ->
-        for (i : 0 .. N - 1) { STORED(n, i) = (HAS(ERASURE) -> 0 : STORED(n, i)) }
-        for (i : 0 .. DISKS - 1) { QUIET(i, n) = FAR; old_quiet[i * N + n] = FAR; DROP(near[i], n) }
+        for (i : 0 .. N - 1) { STORED(n, i) = (HAS(ERASURE) && state[i] != DOWN -> 0 : STORED(n, i)) }
+        for (i : 0 .. DISKS - 1) {
+            if :: state[i] != DOWN -> QUIET(i, n) = FAR; old_quiet[i * N + n] = FAR; DROP(near[i], n) :: else fi
+        }
     :: else
     fi;
     if
@@ -242,7 +246,7 @@ inline meet(n, p) {
             fi
         }
         if
-        :: HAS(WITNESSES) && STORED(p, n) > count[n] -> state[n] = OUTDATED
+        :: HAS(WITNESSES) && STORED(p, n) > count[n] -> state[n] = OUTDATED; mark(n)
         :: STORED(p, n) <= count[n] && STORED(p, n) + W > count[n] && !IN(foreign[n], p) &&
             (IN(trusted, p) || state[p] == UNWITNESSED) ->
             ADD(witnesses[n], p); vouched = vouched | (SINGLE && CURRENT(p)) << n
@@ -251,12 +255,12 @@ inline meet(n, p) {
     :: else -> jump(n, p)
     fi;
     if
-    :: (CURRENT(n) || !HAS(SENDERS) && !IN(trusted, n)) && STORED(p, n) < count[n] ->
+    :: (SENDS(n, p) || !HAS(SENDERS) && !IN(trusted, n)) && STORED(p, n) < count[n] ->
         STORED(p, n) = count[n]; DROP(foreign[n], p)
     :: else
     fi;
     if
-    :: CURRENT(n) && IN(trusted, p) && !IN(worked, n) -> ADD(listeners[n], p);
+    :: SENDS(n, p) && IN(trusted, p) && !IN(worked, n) -> ADD(listeners[n], p);
         if
         :: QUORUM(listeners[n] | 1 << n, 0) -> listeners[n] = 0; ADD(worked, n); due = due | HAS(IDLING) << n
         :: else
@@ -264,7 +268,7 @@ inline meet(n, p) {
     :: else
     fi;
     if
-    :: MAY_GO_BACK(n) && CURRENT(n) && (!STALE(n) || IN(excused, n)) ->
+    :: MAY_GO_BACK(n) && SENDS(n, p) && (!STALE(n) || IN(excused, n)) ->
         QUIET(n, p) = 0;
         if
         :: old_count[n] > 0 -> old_quiet[n * N + p] = 0; near[n] = near[n] & ~(1 << p) | !IN(aged, n) << p
