@@ -5,11 +5,14 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/fs.h>
+#include <linux/magic.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/ioctl.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -44,6 +47,32 @@ int warren_lock_at(int directory, const char *name, int *fd) {
     int error = errno;
     close(*fd);
     *fd = -1;
+    return error;
+}
+
+static int map_tmpfs_file(int fd, size_t length, void **address) {
+    struct statfs system;
+    struct stat file;
+    if (fstatfs(fd, &system) < 0 || fstat(fd, &file) < 0) return errno;
+    if (system.f_type != TMPFS_MAGIC) return EMEDIUMTYPE;
+    // Anybody can create files and hard links in /dev/shm.
+    if (file.st_uid != geteuid() || file.st_nlink != 1 || !S_ISREG(file.st_mode)) return EPERM;
+    if (flock(fd, LOCK_EX | LOCK_NB) < 0) return errno;
+    // On a full tmpfs, a store to a page that is not allocated would raise SIGBUS.
+    int error = posix_fallocate(fd, 0, (off_t)length);
+    if (error != 0) return error;
+    void *mapped = mmap(NULL, length, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    if (mapped == MAP_FAILED) return errno;
+    *address = mapped;
+    return 0;
+}
+
+int warren_map_tmpfs_file(const char *path, size_t length, void **address) {
+    int fd = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd < 0) return errno;
+    int error = map_tmpfs_file(fd, length, address);
+    // The mapping keeps the open file description, and with it the lock.
+    close(fd);
     return error;
 }
 

@@ -104,6 +104,7 @@ struct ClusterHealth: SimulationComponent {
             process.state(of: group).map { state in
                 "\(process.node) in \(state.term) up to \(state.lastIndex), commit \(state.commit)"
                     + (state.isVoter ? "" : ", no voter") + (state.mayVote ? "" : ", does not count")
+                    + (process.shard.verifier.wait.map { ", waits for \($0.nodes) (\($0.cause))" } ?? "")
             }
         }.joined(separator: "; ")
     }

@@ -23,6 +23,8 @@ package final class Simulation {
     var trace: Trace
     var random: SeededRandom
     private var volumes: [Volume] = []
+    /// What each machine keeps on tmpfs until it loses power.
+    var memories: [NodeID: RememberedLog] = [:]
     private var processByNode: [SimulatedProcess?] = []
     private(set) var failure: SimulationFailure?
     var totals = EventTotals()
@@ -234,6 +236,7 @@ package final class Simulation {
     }
 
     private func losePowerOfDisk(_ node: NodeID) {
+        memories[node] = nil
         let loss = disk(of: node).crash(&random)
         if loss.sectors > 0 { coverage.add(.unsyncedSectors) }
         if loss.directoryChanges > 0 { coverage.add(.directoryChanges) }

@@ -14,7 +14,8 @@ package struct ScenarioName: ExpressibleByArgument, Sendable {
         "delayed-targets", "held-cycle", "held-backlog", "clocks-set-back",
         "follower-keys", "silent-subscribers", "abandoned-commit",
         "stalled-publisher", "several-cuts", "waiting-node",
-        "durable-auto-delete", "returning-subscribers", "alternate-exchanges", "repeated-declarations",
+        "durable-auto-delete", "returning-subscribers", "alternate-exchanges", "repeated-declarations", "reboots",
+        "restored-disk", "restored-minority", "former-voter",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

@@ -53,7 +53,7 @@ struct Warren: AsyncParsableCommand {
                 name: "Backup and migration",
                 subcommands: [
                     BackupCommand.self, RestoreCommand.self, DefinitionsCommand.self, MigrateCommand.self,
-                    RecoverCommand.self, StoreCommand.self,
+                    RecoverCommand.self, VouchCommand.self, StoreCommand.self,
                 ]),
         ]))
 

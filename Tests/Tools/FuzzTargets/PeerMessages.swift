@@ -49,6 +49,13 @@ enum PeerMessages {
             } decode: {
                 try StartHistoryMessage(decoding: $0)
             }
+        case .counts:
+            guard let report = try? CountReport(decoding: content) else { return }
+            promiseRoundTrip(report, "a report of counts") { report in
+                encoded { report.encode(into: &$0) }
+            } decode: {
+                try CountReport(decoding: $0)
+            }
         case .logEnds:
             let count = (try? LogEnd.decode(content))?.count
             promise(count.map { $0 * 25 <= content.count } ?? true, "each end of a log has its bytes")

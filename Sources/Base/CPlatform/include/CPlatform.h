@@ -26,6 +26,10 @@ int warren_open_at(int directory, const char *_Nonnull name, int create, int *_N
 /// Creates or opens `name` and takes its lock (flock), which ends with the process; EWOULDBLOCK when somebody has it.
 int warren_lock_at(int directory, const char *_Nonnull name, int *_Nonnull fd);
 
+/// Maps `length` bytes of the file at `path`, which is created if necessary and stays locked while it is mapped.
+/// EMEDIUMTYPE if it is not on tmpfs, EPERM if another user could have written it, EWOULDBLOCK if it is in use.
+int warren_map_tmpfs_file(const char *_Nonnull path, size_t length, void *_Nullable *_Nonnull address);
+
 /// Calls `each` with every name in `directory` that does not start with a dot, in no particular order.
 int warren_list_directory(int directory, void (*_Nonnull each)(void *_Nullable, const char *_Nonnull),
                           void *_Nullable context);

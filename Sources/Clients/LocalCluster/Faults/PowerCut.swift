@@ -28,7 +28,10 @@ package struct PowerCut {
     /// any disk fails, so that none can react to a disk error.
     package func inject() throws(LocalFailure) {
         for node in nodes { try node.send(SIGSTOP) }
-        for node in nodes { try node.disk.discardUnsynced() }
+        for node in nodes {
+            try NodeDirectory(node: node).clearMemory()
+            try node.disk.discardUnsynced()
+        }
     }
 
     /// Kills the processes and remounts their disks. The nodes then count as killed.

@@ -1,4 +1,5 @@
 import Glibc
+import Primitives
 
 /// Creates and deletes a node's directory. If the user had files there first, only the node's own files are deleted.
 struct NodeDirectory {
@@ -28,7 +29,17 @@ struct NodeDirectory {
         if hasUserFiles && !node.isConfigured { try Files.write("", to: adoptionMarker) }
     }
 
+    /// Removes what the node keeps on tmpfs, as a reboot does.
+    func clearMemory() throws(LocalFailure) {
+        guard let data = Files.resolved(node.data) ?? Files.resolved(node.directory).map({ $0 + "/data" }) else {
+            return
+        }
+        let runtimeDirectories = getenv("RUNTIME_DIRECTORY").map { String(cString: $0) }
+        try Files.remove(MemoryFileName.path(for: data, runtimeDirectories: runtimeDirectories))
+    }
+
     func delete() throws(LocalFailure) {
+        try? clearMemory()
         try node.disk.unmount()
         try node.reclaimFiles()
         if node.isConfigured && !Files.exists(adoptionMarker) { return try Files.removeTree(node.directory) }

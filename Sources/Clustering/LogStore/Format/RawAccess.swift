@@ -1,4 +1,4 @@
-import Primitives
+package import Primitives
 
 extension UnsafeRawBufferPointer {
     /// Loads the integer at `offset`, which must be within bounds.
@@ -44,7 +44,7 @@ extension ReadableDisk {
     }
 
     /// Reads up to `limit` bytes from the start of a file. Unreadable sectors are returned as zeros.
-    func readSkippingErrors(_ file: File, limit: Int) throws(DiskFailure) -> Bytes {
+    package func readSkippingErrors(_ file: File, limit: Int) throws(DiskFailure) -> Bytes {
         let count = min(limit, try length(of: file))
         do throws(DiskFailure) { return try read(file, at: 0, count: count) } catch {}
         var writer = ByteWriter(capacity: count)

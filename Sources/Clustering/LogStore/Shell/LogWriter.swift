@@ -18,6 +18,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
 
     /// Accessed only by the writer thread.
     private var core: LogWriterCore<D>
+    private let memory: MemoryFile?
     private let onCompletion: @Sendable ([LogCompletion]) -> Void
     private let onFailure: @Sendable (LogStoreFailure) -> Void
     private let isLive: LivenessRequest?
@@ -40,6 +41,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
 
     /// Starts the writer thread. All callbacks run on that thread, in the order of the events that they report.
     /// - Parameters:
+    ///   - memory: is told of each sync before `onCompletion`.
     ///   - onCompletion: receives all submissions that one sync made durable.
     ///   - onFailure: called once if a write or sync fails. The writer stops, uncompleted submissions may or may not be
     ///     on disk, and the node must exit. If a write finds the disk full, the writer waits instead.
@@ -55,7 +57,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     ///   - scrub: configures the background verification of sealed segments.
     ///   - onScrub: called for each segment in which the scrub found a problem.
     package init(
-        log: NodeLog<D>, onCompletion: @escaping @Sendable ([LogCompletion]) -> Void,
+        log: NodeLog<D>, memory: MemoryFile? = nil, onCompletion: @escaping @Sendable ([LogCompletion]) -> Void,
         onFailure: @escaping @Sendable (LogStoreFailure) -> Void,
         isLive: LivenessRequest? = nil,
         onRelocation: @escaping @Sendable ([Relocation]) -> Void = { _ in },
@@ -67,6 +69,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         core = LogWriterCore(
             log: log, relocationRate: isLive == nil ? nil : relocationRate, scrubInterval: scrub?.interval ?? .zero)
         frame = Atomic(log.lastFrame)
+        self.memory = memory
         self.onCompletion = onCompletion
         self.onFailure = onFailure
         self.isLive = isLive
@@ -224,6 +227,7 @@ extension DiskLogWriter: LogWriterShell {
     package var now: Instant { .now }
 
     package func synced(through frame: UInt64, _ completions: [LogCompletion]) {
+        memory?.synced(through: frame)
         self.frame.store(frame, ordering: .relaxed)
         if !completions.isEmpty { onCompletion(completions) }
     }

@@ -318,7 +318,7 @@ package final class Shard {
         balancer.runTimers()
         directories.runTimers()
         membership.runTimers()
-        copyVerifier.runTimers()
+        verifier.runTimers()
         startHistories.runTimers()
         metadataQueries.runTimers()
         clock.runTimers()

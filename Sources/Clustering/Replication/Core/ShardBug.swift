@@ -23,6 +23,16 @@ package enum ShardBug: Sendable {
     case mergesHistories
     /// The handshake admits a rolled-back data directory, and nodes do not compare their lists of past node starts.
     case trustsRollbacks
+    /// A node's memory counts as a witness although it does not match the log.
+    case trustsAnyMemory
+    /// A peer counts as a witness however old the count is that it has stored.
+    case trustsOldCounts
+    /// A node that stops while a majority goes on remains a witness.
+    case witnessesAfterStop
+    /// Nodes that can only witness each other need not be a majority.
+    case trustsMinorities
+    /// A node without a witness is let in although some group has no majority without it.
+    case sparesNeededNodes
     /// A replaced data directory is refused at once, although groups may still need it.
     case retiresAtOnce
     /// After a forced recovery, the log of a learner cannot win, even if it is the longest.

@@ -13,7 +13,8 @@ final class ShardComponents {
     let repair: EntryRepair
     let logVerifier: LogVerifier
     let startHistories: StartHistoryExchange
-    let copyVerifier: CopyVerifier
+    let verifier: DirectoryVerifier
+    let counts: CountExchange
     let epochs: EpochStarter
     let rollbacks: RollbackDetector
     let directories: DirectoryRegistry
@@ -45,7 +46,8 @@ final class ShardComponents {
         repair = EntryRepair(shard)
         logVerifier = LogVerifier(shard)
         startHistories = StartHistoryExchange(shard)
-        copyVerifier = CopyVerifier(shard)
+        verifier = DirectoryVerifier(shard)
+        counts = CountExchange(shard)
         epochs = EpochStarter(shard)
         rollbacks = RollbackDetector(shard)
         directories = DirectoryRegistry(shard)
@@ -73,7 +75,7 @@ final class ShardComponents {
         next = min(next, min(entryLoader.nextDeadline, absences.nextDeadline))
         next = min(next, min(metadataProposer.nextDeadline, metadataQueries.nextDeadline))
         next = min(next, membership.nextDeadline)
-        next = min(next, min(directories.nextDeadline, copyVerifier.nextDeadline))
+        next = min(next, min(directories.nextDeadline, verifier.nextDeadline))
         next = min(next, min(startHistories.nextDeadline, clock.nextDeadline))
         return min(next, idle.nextDeadline)
     }
@@ -90,7 +92,8 @@ extension Shard {
     package var repair: EntryRepair { components.repair }
     var logVerifier: LogVerifier { components.logVerifier }
     package var startHistories: StartHistoryExchange { components.startHistories }
-    package var copyVerifier: CopyVerifier { components.copyVerifier }
+    package var verifier: DirectoryVerifier { components.verifier }
+    package var counts: CountExchange { components.counts }
     package var epochs: EpochStarter { components.epochs }
     package var rollbacks: RollbackDetector { components.rollbacks }
     package var directories: DirectoryRegistry { components.directories }
@@ -118,5 +121,5 @@ extension Shard: MembershipReconcilerHost, ReplicaReadinessHost, SnapshotTakerHo
     RollbackDetectorHost, DirectoryRegistryHost, LossRecoveryHost, CampaignSchedulerHost, LeadershipBalancerHost,
     LeaderDirectoryHost, AbsenceDetectorHost, MetadataQueriesHost, MetadataProposerHost, ReplicaLifecycleHost,
     EntryLoaderHost, LinearizableReadsHost, CatchUpSchedulerHost, LogBudgetHost, ReplicaHealerHost,
-    CopyVerifierHost, EpochStarterHost, PeerAdmissionHost
+    DirectoryVerifierHost, CountExchangeHost, EpochStarterHost, PeerAdmissionHost
 {}

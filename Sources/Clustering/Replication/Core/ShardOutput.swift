@@ -97,8 +97,10 @@ package enum ShardEvent: Equatable, Sendable {
     case storeReplaced(node: NodeID, by: StoreID)
     /// A node restarted on a rolled-back data directory, and lacks data that it had acknowledged.
     case wentBack(node: NodeID, directoryID: StoreID)
-    /// All nodes have confirmed that this node's copied data directory is up to date.
-    case copyVerified
+    /// This node has stopped waiting for confirmation that its data directory is up to date.
+    case directoryVerified(by: DirectoryTrust.Evidence)
+    /// This node's data directory has turned out to be an older copy.
+    case rollbackProved
     case healing(HealingEvent)
     /// The logs of this node and a peer have diverged after a data directory was restored from an older copy.
     case historiesDiverged(from: NodeID)

@@ -34,6 +34,8 @@ package final class NodeDriver {
     /// The peers' log positions as last read from, or submitted to, the disk.
     private var savedPositions: [StoreID: ProcessLogPosition]
     private var nextSave = Instant.zero
+    /// Whether the stamp shows a copy or a rollback, which the next start must still see.
+    private var keepsStamp: Bool
 
     /// - Parameters:
     ///   - shard: a main shard whose workers have been started.
@@ -42,8 +44,10 @@ package final class NodeDriver {
         self.shard = shard
         self.shell = shell
         savedPositions = directory.peerLogPositions
+        keepsStamp = directory.origin != .original
         shard.startHistories.restorePeerPositions(directory.peerLogPositions)
-        shard.copyVerifier.start(isCopy: directory.isCopy, isTrusted: directory.isTrusted)
+        shard.counts.start(directory)
+        shard.verifier.start(directory)
         peers = PeerDriver(self, mayHaveUnlistedPeers: mayHaveUnlistedPeers)
     }
 
@@ -57,6 +61,7 @@ package final class NodeDriver {
     package func stop() {
         flush()
         savePeerLogPositions()
+        if let counts = shard.counts.stop() { shell.save(counts) { _ in } }
     }
 
     // MARK: Ticks
@@ -76,6 +81,7 @@ package final class NodeDriver {
         isFlushing = true
         if nextFlush == .afterBreak { nextFlush = .unplanned }
         let began = shell.now
+        if shard.counts.needsReview { reviewWitnesses() }
         for _ in 0..<Self.passLimit {
             needsFlush = false
             delegate?.flush()
@@ -122,7 +128,25 @@ package final class NodeDriver {
         if !shard.workers.isEmpty { shard.startHistories.noteDurable(frame: shell.lastFrame) }
         peers.ticked()
         if nextSave <= shell.now { savePeerLogPositions() }
+        reviewWitnesses()
         setNeedsFlush()
+    }
+
+    /// Keeps up the witnesses for the next start: the machine's memory, and the counts that the peers store.
+    private func reviewWitnesses() {
+        if !shard.counts.isCurrent, shard.trust.state == .trusted, shard.readiness.hasCaughtUp { remember() }
+        guard let counts = shard.counts.review(now: shell.now) else { return }
+        shell.save(counts) { [self] isDurable in
+            shard.counts.saveEnded(counts, isDurable: isDurable, now: shell.now)
+            setNeedsFlush()
+        }
+    }
+
+    /// Spares the next start the checks. That is safe only once the node has everything that its peers have reported.
+    private func remember() {
+        (shard.counts.isCurrent, keepsStamp) = (true, false)
+        shell.remember(.current)
+        shell.renewStamp()
     }
 
     private func savePeerLogPositions() {
@@ -133,7 +157,7 @@ package final class NodeDriver {
         }
         savedPositions = knownPositions
         // Renew the stamp, so that a backup restored over the existing files is detected by its outdated stamp.
-        if shard.trust.mayVote && !shard.trust.awaitsVerification { shell.renewStamp() }
+        if !keepsStamp { shell.renewStamp() }
         shell.save(knownPositions)
     }
 
@@ -143,7 +167,12 @@ package final class NodeDriver {
         for event in output.events {
             shell.note(.event(event))
             if event == .segmentWanted { shell.lendSegment() }
-            if event == .copyVerified { shell.renewStamp() }
+            if event == .directoryVerified(by: .vouched) { remember() }
+            if event == .rollbackProved {
+                (shard.counts.isCurrent, keepsStamp) = (false, true)
+                shell.remember(.rolledBack)
+                shell.markRolledBack()
+            }
             if let action = PeerAdmission.action(for: event) { peers.perform(action) }
         }
         delegate?.deliver(output)
@@ -196,20 +225,5 @@ package final class NodeDriver {
         shard.logBudget.setDiskAlarm(isRaised, now: shell.now)
         shell.setDiskAlarm(isRaised)
         setNeedsFlush()
-    }
-}
-
-/// Information about a data directory, read at startup from the files next to the log.
-package struct DirectoryInfo: Sendable {
-    let peerLogPositions: [StoreID: ProcessLogPosition]
-    /// Whether the data directory is a file-level copy; see `CopyDetectionStamp`.
-    let isCopy: Bool
-    /// Whether an operator has run `warren recover` since the last start.
-    let isTrusted: Bool
-
-    package init(on disk: some Disk, isCopy: Bool, isTrusted: Bool) {
-        peerLogPositions = PeerLogPositions.read(from: disk)
-        self.isCopy = isCopy
-        self.isTrusted = isTrusted
     }
 }

@@ -1,3 +1,4 @@
+package import LogStore
 package import PeerLink
 package import Primitives
 
@@ -19,6 +20,12 @@ package protocol NodeShell: AnyObject {
     func renewStamp()
     /// Writes ``PeerLogPositions`` in the background, after the stamp. It may fail.
     func save(_ peerLogPositions: [StoreID: ProcessLogPosition])
+    /// Writes the counts in the background, and then calls `completion` on the main event loop.
+    func save(_ counts: StoredCounts, completion: @escaping (_ isDurable: Bool) -> Void)
+    /// Changes the machine's memory of the log at once; see `RememberedLog`.
+    func remember(_ standing: RememberedLog.Standing)
+    /// Records a proved rollback in the file `stamp`, in the background and after earlier renewals.
+    func markRolledBack()
 
     /// Adds the shard's new peers to the peer links, and removes the peers that are not in `kept`.
     func updatePeers(keeping kept: [NodeID])

@@ -37,7 +37,7 @@ package final class PeerDriver: PeerLinksDelegate {
         if let decision = formation?.decision { act(on: decision) }
         receiveHeartbeats()
         admitUnlistedPeers()
-        shard.copyVerifier.endVoterWaitIfDue(isListening: { links?.isListening($0) ?? false }, now: shell.now)
+        shard.verifier.noteVoters(isListening: { links?.isListening($0) ?? false }, now: shell.now)
     }
 
     // MARK: Formation

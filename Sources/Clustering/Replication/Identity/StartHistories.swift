@@ -12,6 +12,8 @@ package struct NodeStart: Hashable, Sendable {
     /// Whether any node has appended Raft entries while working with this run of the node. Until then the start is
     /// *pending*: if the node turns out to have started from an old backup, no other node is affected.
     package var hasLaterEntries = false
+    /// Whether the node has failed to save its count, which therefore stands still. Only the node itself reads this.
+    package var hasStaleCount = false
 
     package init(incarnation: Incarnation, nonce: UInt32, positionAtStartup: StartupLogPosition) {
         self.incarnation = incarnation
@@ -117,6 +119,10 @@ package struct StartHistories: Hashable, Sendable {
         starts[directoryID] = Array((earlier + [start]).suffix(StartHistories.startLimit))
     }
 
+    mutating func setStaleCount(_ isStale: Bool, on directoryID: StoreID) {
+        if let last = starts[directoryID]?.indices.last { starts[directoryID]?[last].hasStaleCount = isStale }
+    }
+
     package mutating func markAllAsHavingEntries() {
         starts = starts.mapValues { directoryStarts in
             directoryStarts.map { start in
@@ -175,7 +181,7 @@ package struct StartHistories: Hashable, Sendable {
                 writer.write(start.positionAtStartup.incarnation.rawValue)
                 writer.writeVarint(start.positionAtStartup.frame)
                 writer.writeVarint(start.frame)
-                writer.write(UInt8(start.hasLaterEntries ? 1 : 0))
+                writer.write(UInt8((start.hasLaterEntries ? 1 : 0) | (start.hasStaleCount ? 4 : 0)))
             }
         }
     }
@@ -207,7 +213,8 @@ package struct StartHistories: Hashable, Sendable {
                 incarnation: Incarnation(try reader.read()), frame: try reader.readVarint()))
         start.frame = try reader.readVarint()
         // Releases up to 0.3.0 set flag 2 for an accepted older copy. It is ignored.
-        start.hasLaterEntries = try reader.read(UInt8.self) & 1 != 0
+        let flags = try reader.read(UInt8.self)
+        (start.hasLaterEntries, start.hasStaleCount) = (flags & 1 != 0, flags & 4 != 0)
         return start
     }
 }

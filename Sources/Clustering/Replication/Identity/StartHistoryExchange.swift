@@ -12,7 +12,8 @@ protocol StartHistoryExchangeHost: ShardContext {
     var random: SeededRandom { get set }
     var planted: BugSwitch<ShardBug> { get }
     var rollbacks: RollbackDetector { get }
-    var copyVerifier: CopyVerifier { get }
+    var verifier: DirectoryVerifier { get }
+    var counts: CountExchange { get }
     var epochs: EpochStarter { get }
     var mainState: MainShardState { get }
     var balancer: LeadershipBalancer { get }
@@ -48,6 +49,8 @@ package final class StartHistoryExchange {
     private(set) var isRecorded = false
     /// Whether the list of past node starts must be saved: it has changed, or no Raft entry has followed a start yet.
     private(set) var needsRecord = true
+    /// When any shard last appended an entry of a replicated group, to within `recordInterval`.
+    private(set) var lastAppendAt = Instant.zero
     private var nextRecord = Instant.zero
     private var nextMessage = Instant.distantFuture
     private var hasNewStarts = false
@@ -76,8 +79,19 @@ package final class StartHistoryExchange {
         let end = StartupLogPosition(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
         positionAtStartup = awaitsEpoch ? nil : end
         let nonce = UInt32(truncatingIfNeeded: shard.random.next())
-        known.add(
-            NodeStart(incarnation: shard.incarnation, nonce: nonce, positionAtStartup: end), on: shard.directoryID)
+        var start = NodeStart(incarnation: shard.incarnation, nonce: nonce, positionAtStartup: end)
+        start.hasStaleCount = hasStaleCount
+        known.add(start, on: shard.directoryID)
+    }
+
+    /// Whether the file `counts` has stopped following the node's work. The log records that, as it is still writable.
+    var hasStaleCount: Bool {
+        get { known[shard.directoryID].last?.hasStaleCount ?? false }
+        set {
+            guard newValue != hasStaleCount else { return }
+            known.setStaleCount(newValue, on: shard.directoryID)
+            write()
+        }
     }
 
     /// Moves this node into a later epoch, which cancels the earlier starts of the recovered directories.
@@ -198,7 +212,7 @@ package final class StartHistoryExchange {
         if hasPending { adoptPendingStarts() }
         needsRecord = false
         hasNewStarts = false
-        nextRecord = shard.now + Self.recordInterval
+        (lastAppendAt, nextRecord) = (shard.now, shard.now + Self.recordInterval)
         write()
     }
 
@@ -243,9 +257,10 @@ package final class StartHistoryExchange {
 
     /// Sends a newly connected peer the list of past node starts, to detect rolled-back disks.
     func peerLinkUp(_ peer: NodeID) {
+        shard.counts.peerLinkChanged(peer)
         let isSkipped = shard.planted(.mergesHistories) || shard.planted(.trustsRollbacks)
         guard !isSkipped else {
-            return shard.copyVerifier.confirm(by: peer)
+            return shard.verifier.confirm(by: peer)
         }
         shard.peers[peer]?.standing.apply(.historyRequested)
         sharedHistories[peer] = nil
@@ -257,6 +272,7 @@ package final class StartHistoryExchange {
         sharedHistories[peer] = nil
         pendingPeerHistories[peer] = nil
         shard.epochs.peerLinkDown(peer)
+        shard.counts.peerLinkChanged(peer)
         // The disconnected peer may restart from a backup. Tell all nodes now how far its log went, so they can notice.
         nextMessage = shard.now
     }
@@ -334,7 +350,7 @@ package final class StartHistoryExchange {
         let isInEpoch = message.epoch == epoch || epoch.admits(process.directoryID, in: message)
         // A node that missed the last forced recovery has seen no later write, so it cannot contradict this node.
         if !isInEpoch && message.epoch.range.number < epoch.range.number {
-            shard.copyVerifier.confirm(by: peer, mayLackWrites: true, isReplicating: false)
+            shard.verifier.confirm(by: peer, mayLackWrites: true, isReplicating: false)
         }
         let peerHistories = message.startHistories.dropping(before: epoch.recoveredStarts)
         guard shard.peers[peer]?.startHistoryCheck != .diverged, isInEpoch,
@@ -348,7 +364,7 @@ package final class StartHistoryExchange {
         let merged = message.suspectsReceiver ? nil : known.merged(with: peerHistories.startsWithEntries)
         if merged == nil { shard.trustEnforcer.report(.contradictedByPeer) }
         if shard.rollbacks.suspects(process) || known.startsWithEntries.merged(with: peerHistories) == nil {
-            if merged != nil { shard.copyVerifier.confirm(byRolledBack: peer) }
+            if merged != nil { shard.verifier.confirm(byRolledBack: peer) }
             return refuseRollback(of: peer)
         }
         guard let merged else { return }
@@ -359,9 +375,10 @@ package final class StartHistoryExchange {
             sharedHistories[peer, default: StartHistories()].overwrite(with: message.startHistories)
         }
         adopt(bounded(merged))
+        shard.counts.peerAdmitted(peer)
         let mayLackWrites = message.isUnverified || shard.registeredDirectory(of: peer) != process.directoryID
         let isReplicating = peerHistories[process.directoryID].last?.hasLaterEntries ?? false
-        shard.copyVerifier.confirm(
+        shard.verifier.confirm(
             by: peer, naming: message.memberList, mayLackWrites: mayLackWrites, isReplicating: isReplicating)
     }
 

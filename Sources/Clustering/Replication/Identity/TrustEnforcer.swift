@@ -10,10 +10,10 @@ package struct TrustEnforcer {
         shard.mainState.trust.apply(evidence)
         guard shard.trust != old else { return }
         trustChanged(from: old)
-        if evidence == .copyVerified { shard.output.events.append(.copyVerified) }
-        if evidence == .copyVerified || shard.trust.mayReplicate && old.state == .listening {
-            shard.startHistories.rejoin()
-        }
+        if shard.trust.isRollbackProved && !old.isRollbackProved { shard.output.events.append(.rollbackProved) }
+        let isVerified = old.awaitsVerification && !shard.trust.awaitsVerification && shard.trust.mayVote
+        if isVerified || evidence == .vouched { shard.output.events.append(.directoryVerified(by: evidence)) }
+        if isVerified || shard.trust.mayReplicate && old.state == .listening { shard.startHistories.rejoin() }
     }
 
     func trustChanged(from old: DirectoryTrust) { if old.mayVote { shard.allReplicas.forEach(restrict) } }
@@ -34,7 +34,7 @@ package struct TrustEnforcer {
 
     /// Whether this node may vote for a candidate with this last entry. With nil, whether the replica may campaign.
     func allowsLeader(of replica: Replica, endingAt candidate: LogEnd? = nil) -> Bool {
-        shard.copyVerifier.allowsLeader(of: replica.group, endingAt: candidate ?? LogEnd(of: replica))
+        shard.verifier.allowsLeader(of: replica.group, endingAt: candidate ?? LogEnd(of: replica))
             && (candidate.map { shard.lossRecovery.allowsVote(replica, for: $0) }
                 ?? shard.lossRecovery.allowsCampaign(replica))
     }
@@ -42,7 +42,7 @@ package struct TrustEnforcer {
     /// Why the data directory keeps this node from serving; nil if it does not.
     package var blockingReason: ServiceBlockingReason? {
         guard shard.trust.mayVote else { return .olderCopy }
-        guard !shard.trust.awaitsVerification else { return .unverifiedCopy(shard.copyVerifier.missing) }
+        if let wait = shard.verifier.wait { return .unverified(wait) }
         let diverged = shard.peerNodes.filter { shard.peers[$0]?.startHistoryCheck == .diverged }
         return diverged.isEmpty || shard.rollbacks.hasMetadataMajority(without: diverged[0]) ? nil : .diverged(diverged)
     }

@@ -8,6 +8,7 @@ protocol LeadershipBalancerHost: ShardContext {
     var membership: MembershipReconciler { get }
     var leaders: LeaderDirectory { get }
     var campaigns: CampaignScheduler { get }
+    var counts: CountExchange { get }
 
     func reachableVoters(of replica: Replica) -> [NodeID]
     func isMajorityUp(_ replica: Replica) -> Bool
@@ -147,6 +148,7 @@ package final class LeadershipBalancer {
     package func handOver(now: Instant) {
         shard.now = now
         isDraining = true
+        shard.counts.drainBegan()
         shard.workers.enqueue(.handOver)
         claims.isSuspended = true
         guard groupsToHandOver.isEmpty else { return }

@@ -8,6 +8,8 @@ protocol ReplicaReadinessHost: ShardContext {
     var states: NodeStates { get }
     var isMetadataCurrent: Bool { get }
     var lifecycle: ReplicaLifecycle { get }
+    var counts: CountExchange { get }
+    var verifier: DirectoryVerifier { get }
 
     func isReachable(_ node: NodeID, of replica: Replica) -> Bool
     func isMajorityUp(_ replica: Replica) -> Bool
@@ -180,7 +182,15 @@ package final class ReplicaReadiness {
         if let progress = rejoinProgress { return .refilling(progress) }
         if case let count = shard.workers.sum({ $0.readiness.countLateSinceStart() }), count > 0 { return .late(count) }
         // A rejoining node becomes a voter in the metadata group last, after it has rejoined its queues.
-        return metadata.hasJoined ? nil : .notTakenIn
+        guard metadata.hasJoined else { return .notTakenIn }
+        // One queue without a majority can keep the node from gaining witnesses, but not from serving the others.
+        return shard.counts.awaitsExchange && !shard.verifier.reliesOnReports ? .exchangingCounts : nil
+    }
+
+    /// Whether the node has worked in a majority since its start, and has what its groups committed before.
+    var hasCaughtUp: Bool {
+        shard.isMetadataCurrent && shard.workers.sum { $0.readiness.countLateSinceStart() } == 0
+            && !shard.verifier.reliesOnReports
     }
 
     /// Whether this node's data directory counts towards the groups' majorities. Unlike the metadata, this reflects a

@@ -20,8 +20,10 @@ package enum ServiceBlockingReason: Hashable, Sendable {
     case recordsLost
     /// The data directory was rolled back, and the other nodes may have no majority without it.
     case olderCopy
-    /// The data directory is a file-level copy, and these nodes have not yet confirmed that it is up to date.
-    case unverifiedCopy([NodeID])
+    /// Other nodes have yet to confirm that the data directory is up to date.
+    case unverified(DirectoryWait)
+    /// The node and its reachable peers have not stored each other's counts yet.
+    case exchangingCounts
     /// The logs of these nodes diverged from this node's after a restore from a backup. Neither side has a majority
     /// without the other, so neither can be told to discard its data.
     case diverged([NodeID])
@@ -30,8 +32,8 @@ package enum ServiceBlockingReason: Hashable, Sendable {
     package var isTransient: Bool {
         switch self {
         case .noMetadataLeader, .cutOff, .partitioned: true
-        case .metadataBehind, .notTakenIn, .refilling, .late, .voteless, .recordsLost, .olderCopy, .unverifiedCopy,
-            .diverged:
+        case .metadataBehind, .notTakenIn, .refilling, .late, .voteless, .recordsLost, .olderCopy, .unverified,
+            .exchangingCounts, .diverged:
             false
         }
     }

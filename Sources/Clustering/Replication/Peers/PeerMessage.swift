@@ -55,6 +55,8 @@ package enum PeerMessageKind: UInt8, Sendable {
     /// The u64 number of a worker that is opening its connection to the receiver. Sent over the main connection, to a
     /// node that has the same number of workers.
     case workerConnection = 23
+    /// A `CountReport`, with which nodes witness each other after a reboot.
+    case counts = 24
 
     /// The kind of the `MachineService` that receives the message; nil if the shard handles it.
     var groupKind: GroupKind? { self == .client || self == .leader || self == .leaderToLoop ? .queue : nil }

@@ -31,6 +31,7 @@ extension Shard {
             .repair where !trust.mayReplicate, .repairRequest where !trust.mayReplicate:
             break
         case .storeHistories: try startHistories.receive(startHistories: content, from: node)
+        case .counts: try counts.receive(counts: content, from: node)
         case .raft: try received(raft: content, group: group, from: node)
         case .client, .leader, .leaderToLoop:
             try kind.groupKind.flatMap { service(for: $0) }?.receive(kind, content, group: group, from: node)
@@ -50,7 +51,7 @@ extension Shard {
         case .logEnds:
             let ends = try LogEnd.decode(content)
             lossRecovery.recordLogEnds(ends, from: node)
-            copyVerifier.note(ends, from: node)
+            verifier.note(ends, from: node)
         case .metadataRequest: try metadataQueries.receive(metadataRequest: content, from: node)
         case .absenceRequest: try absences.receive(absenceRequest: content, from: node)
         case .absenceAnswer: try absences.receive(absenceAnswer: content, from: node)

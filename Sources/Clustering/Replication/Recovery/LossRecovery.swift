@@ -177,7 +177,7 @@ package final class LossRecovery {
         guard let previous = replica.configurations.dropLast().last else { return false }
         let voters = replica.descriptor(at: previous.index).members.filter { $0.role == .voter }
         let ends = voters.compactMap { logEnds[$0.node]?[.topology] }
-        return ends.count { $0.mayLead && $0.index < replica.raft.configurationIndex } > voters.count / 2
+        return ends.count { $0.mayLead && $0.index < replica.raft.configurationIndex } >= majority(of: voters.count)
     }
 
     /// Whether this node is the one survivor that may elect itself. No votes are cast, so the lowest ID breaks a tie.

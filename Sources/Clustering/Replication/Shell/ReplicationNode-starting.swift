@@ -56,6 +56,7 @@ package final class OpenedDirectory: Sendable {
     private let contents: Mutex<(NodeLog<FileDisk>, RecoveredDirectory)?>
     let opening: DirectoryOpening
     let directory: DirectoryInfo
+    let memory: MemoryFile?
 
     /// Opens the data directory and recovers the log. Logs the progress every second, and then the result. This call
     /// blocks, so it must not run on an event loop.
@@ -74,6 +75,8 @@ package final class OpenedDirectory: Sendable {
             do throws(DiskFailure) {
                 disk = try FileDisk(path: configuration.directory)
                 nextStart = try NextStart(on: disk)
+                // A request that a snapshot has preserved must not vouch for the restore of that snapshot.
+                try disk.removeIfPresent(VouchRequest.fileName)
                 // A node that starts afresh forgets its peers' log positions, or it might wrongly report a rollback.
                 if nextStart.setAside != nil { try PeerLogPositions.remove(from: disk) }
             } catch {
@@ -97,12 +100,16 @@ package final class OpenedDirectory: Sendable {
                 nextLogAt = .now + OpenedDirectory.progressInterval
                 logger.info("opening the data directory", metadata: OpenedDirectory.metadata(progress))
             }
+            memory = OpenedDirectory.memoryFile(for: disk, recovered.directoryID, logger: logger)
+            let remembered = RememberedLog(recovered, after: memory?.log, isRecovered: nextStart.isTrusted)
+            memory?.log = remembered
             do throws(DiskFailure) { try NextStart().write(to: disk) } catch { throw .disk(error) }
-            // Check whether the data directory was copied, as from a backup. One that was just emptied counts as new.
-            let isCopy = nextStart.setAside == nil && (try? CopyDetectionStamp.isCopy(disk)) ?? false
-            directory = DirectoryInfo(on: disk, isCopy: isCopy, isTrusted: nextStart.isTrusted)
+            // The stamp of a directory that was just emptied describes its former contents.
+            let origin = recovered.isFresh ? .original : (try? CopyDetectionStamp.origin(of: disk)) ?? .original
+            directory = DirectoryInfo(on: disk, origin: origin, memory: remembered, isTrusted: nextStart.isTrusted)
+            if origin == .copy { logger.notice("this data directory is a copy, which the other nodes must verify") }
             // Rewrite the file `stamp`, whose inode reveals a copied directory. On a full disk the old one stays valid.
-            if !isCopy { try? CopyDetectionStamp.renew(on: disk) }
+            if origin == .original { try? CopyDetectionStamp.renew(on: disk) }
         } catch {
             throw .unusableDirectory(directory: configuration.directory, error)
         }
@@ -111,6 +118,17 @@ package final class OpenedDirectory: Sendable {
             startedAt: startedAt, duration: .now - began, incarnation: recovered.incarnation, report: recovered.report)
         logger.info(
             "data directory opened", metadata: OpenedDirectory.metadata(opening, directory: configuration.directory))
+    }
+
+    private static func memoryFile(for disk: FileDisk, _ directoryID: StoreID, logger: Logger) -> MemoryFile? {
+        do throws(DiskFailure) {
+            return try MemoryFile(for: disk, directoryID: directoryID)
+        } catch {
+            logger.warning(
+                "every restart of this node counts as a reboot; set RUNTIME_DIRECTORY to a directory on tmpfs: \(error)"
+            )
+            return nil
+        }
     }
 
     /// Continues a recovery that `warren recover --older-copy` of an earlier release has ordered.
@@ -174,14 +192,16 @@ extension ReplicationNode {
         let (log, recovered) = opened.takeContents()
         let reader = LogReader(disk: log.disk)
         let writer = LogWriter(
-            log: log, onCompletion: { inbox.completed($0) }, onFailure: { inbox.failed("\($0)") },
+            log: log, memory: opened.memory, onCompletion: { inbox.completed($0) },
+            onFailure: { inbox.failed("\($0)") },
             isLive: { inbox.asked($0, answer: $1) }, onRelocation: { inbox.relocated($0) },
             onRetirement: { reader.forget($0) }, onSpaceChange: { inbox.spaceChanged($0) },
             scrub: opened.configuration.scrub, onScrub: { inbox.scrubbed($0) })
         self.init(
             configuration: opened.configuration, opening: opened.opening,
             directory: opened.directory, recovered: recovered, disk: log.disk,
-            io: ShardIO(writer: writer, reader: reader), services: services, eventLoop: eventLoop,
+            io: ShardIO(writer: writer, reader: reader, memory: opened.memory), services: services,
+            eventLoop: eventLoop,
             otherLoops: otherLoops, workerLoops: workerLoops, logger: logger)
         inbox.workers.withLock { [workers] in $0 = workers }
         inbox.node.withLock { $0 = UncheckedReference(self) }
@@ -234,6 +254,7 @@ extension ReplicationNode {
             throw .peers("\(error)")
         }
         io.snapshotThread.start()
+        io.fileThread.start()
         startTicking()
         driver.start(links: links)
     }
@@ -247,17 +268,6 @@ extension ReplicationNode {
             logger.warning(
                 "'warren recover' removed permanently lost nodes from the quorum; data that only they had is lost",
                 metadata: ["nodes": "\(lost)"])
-        }
-        if !shard.copyVerifier.missing.isEmpty {
-            let isRoutine = configuration.shard.verifiesEveryStart
-            let cause = isRoutine ? "cluster.verify_every_start is set" : "this data directory is a copy"
-            logger.log(
-                level: isRoutine ? .notice : .warning,
-                """
-                \(cause). The node does not vote until all other nodes have confirmed that its data is up to date. If \
-                you are sure of that and one of them cannot be started, stop this node and run \
-                'warren recover --moved --unsafe DIRECTORY'
-                """, metadata: ["directory": directory, "nodes": "\(shard.copyVerifier.missing)"])
         }
         if recovery.tornBytes > 0 {
             logger.notice(

@@ -59,15 +59,16 @@ extension ReplicationNode {
         driver.stop()
         stopTimers()
         for line in leaderships.takeAll() { line.log(to: logger, of: shard, at: .now) }
-        let positionsSaved = lastSave?.recover { _ in } ?? eventLoop.makeSucceededVoidFuture()
+        let filesSaved = lastSave?.recover { _ in } ?? eventLoop.makeSucceededVoidFuture()
         let linksClosed = peerLinks?.shutdown() ?? eventLoop.makeSucceededVoidFuture()
-        return .andAllSucceed([linksClosed, positionsSaved] + workers.map { $0.stop() }, on: eventLoop)
+        return .andAllSucceed([linksClosed, filesSaved] + workers.map { $0.stop() }, on: eventLoop)
     }
 
     /// A closure that closes the log and records a clean shutdown. It blocks; run it off the event loop after `stop`.
     package var logCloser: @Sendable () -> Void {
         { [io] in
             io.snapshotThread.shutdownGracefully { _ in }
+            io.fileThread.shutdownGracefully { _ in }
             io.reader.shutdown()
             io.writer.shutdown()
         }

@@ -41,9 +41,10 @@ package final class ReplicationNode {
     private var hasLoggedUnlistedPeers = false
     /// Leadership changes of queues that have not been logged yet.
     var leaderships = LeadershipSummary()
-    /// The last write of `PeerLogPositions`, which a stop waits for.
+    /// The last write of a small file, which a stop waits for.
     private(set) var lastSave: EventLoopFuture<Void>?
     private var isRestarting = false
+    private var directoryWait = DirectoryWaitMonitor()
     private var majorityWatch = LeaderlessMonitor()
     private var writeFailures = WriteFailureLog()
     private let timer: ShardTimer
@@ -128,6 +129,7 @@ package final class ReplicationNode {
             hasLoggedWaiting = true
             logger.notice("the cluster is not bootstrapped yet: \(formation.waitingFor)")
         }
+        directoryWait.check(self)
         logLeaderlessGroups()
         writeFailures.logNewFailures(disk.writeFailures, now: .now, to: logger)
         for line in leaderships.takeDue(at: .now) { line.log(to: logger, of: shard, at: .now) }
@@ -211,23 +213,30 @@ extension ReplicationNode: NodeShell {
     package func lendSegment() { io.writer.lendSegment() }
 
     /// Renews the stamp. If that fails on a copied directory, the peers must verify it again at the next start.
-    package func renewStamp() {
-        io.snapshotThread.submit { [disk, logger] _ in
-            do throws(DiskFailure) {
-                try CopyDetectionStamp.renew(on: disk)
-            } catch {
-                logger.warning("cannot write the file 'stamp': \(error)")
+    package func renewStamp() { write("stamp") { try CopyDetectionStamp.renew(on: $0) } }
+
+    package func markRolledBack() { write("stamp") { try CopyDetectionStamp.markRolledBack(on: $0) } }
+
+    package func remember(_ standing: RememberedLog.Standing) { io.memory?.set(standing) }
+
+    package func save(_ peerLogPositions: [StoreID: ProcessLogPosition]) {
+        write("known-stores") { try PeerLogPositions.write(peerLogPositions, to: $0) }
+    }
+
+    package func save(_ counts: StoredCounts, completion: @escaping (_ isDurable: Bool) -> Void) {
+        lastSave = io.fileThread.runIfActive(eventLoop: eventLoop) { [disk] in try counts.write(to: disk) }
+        lastSave?.assumeIsolatedUnsafeUnchecked().whenComplete { [self] result in
+            guard case .failure(let error) = result else { return completion(true) }
+            if !shard.startHistories.hasStaleCount {
+                logger.warning("cannot write the file 'counts', so a reboot would make this node wait: \(error)")
             }
+            completion(false)
         }
     }
 
-    package func save(_ peerLogPositions: [StoreID: ProcessLogPosition]) {
-        lastSave = io.snapshotThread.runIfActive(eventLoop: eventLoop) { [disk, logger] in
-            do throws(DiskFailure) {
-                try PeerLogPositions.write(peerLogPositions, to: disk)
-            } catch {
-                logger.warning("cannot save the peers' log positions: \(error)")
-            }
+    private func write(_ name: String, _ job: @escaping @Sendable (FileDisk) throws -> Void) {
+        lastSave = io.fileThread.runIfActive(eventLoop: eventLoop) { [disk, logger] in
+            do { try job(disk) } catch { logger.warning("cannot write the file '\(name)': \(error)") }
         }
     }
 

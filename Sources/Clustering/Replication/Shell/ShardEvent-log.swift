@@ -43,9 +43,12 @@ extension ShardEvent {
                 its disk lost synced data
                 """,
                 metadata: ["node": "\(node)", "store": "\(directoryID)"])
-        case .copyVerified:
-            let copied = shard.configuration.verifiesEveryStart ? "" : "copied "
-            logger.notice("all nodes have confirmed that this \(copied)data directory is up to date")
+        case .directoryVerified(by: .vouched):
+            logger.warning("an operator has vouched that this data directory was not restored")
+        case .directoryVerified(by: .witnessed):
+            logger.info("a witness has confirmed that this data directory is up to date")
+        case .directoryVerified: logger.notice("the other nodes have confirmed that this data directory is up to date")
+        case .rollbackProved: logger.error("this data directory was rolled back to an older copy")
         case .historiesDiverged(let node):
             logger.error(
                 """

@@ -7,8 +7,12 @@ import Primitives
 struct ShardIO: Sendable {
     let writer: LogWriter
     let reader: LogReader
-    /// Encodes and decodes snapshots, and writes small files such as `known-stores`.
+    /// Nil if the machine has no place for it.
+    let memory: MemoryFile?
+    /// Encodes and decodes snapshots.
     let snapshotThread = NIOThreadPool(numberOfThreads: 1)
+    /// Writes small files such as `counts`, which must not wait for a large snapshot.
+    let fileThread = NIOThreadPool(numberOfThreads: 1)
 
     /// Starts the log writes, disk reads and snapshot work that a shard's tick has asked for.
     ///

@@ -66,6 +66,7 @@ extension ClusterFeature {
     package static var mqttOffers: ClusterFeature { .largeTransactions }
     package static var announcedStops: ClusterFeature { .replicatedAutoDelete }
     package static var streamConsumerQueries: ClusterFeature { .replicatedAutoDelete }
+    package static var witnesses: ClusterFeature { .consistentBackups }
 }
 
 extension Topology {

@@ -67,8 +67,10 @@ extension RaftChecker {
             guard plan.disks.unwitnessedCopies == nil || directories.rolledBack.isEmpty else { break }
             fail("older copies", "\(process.node) and \(node) diverge, although no witness was absent")
         case .orphanRemoved(let group, _): simulation.trace.log("\(process.node) removes the orphan \(group)")
-        case .copyVerified: cluster.operatorChecks.verifiedAt[process.node] = now
-        case .epochEntered, .leftOutOfEpoch, .segmentWanted, .healing, .historyAbandoned: break
+        case .directoryVerified(let evidence):
+            cluster.operatorChecks.verifiedAt[process.node] = now
+            if evidence == .witnessed { simulation.coverage.add(.witnessedReboot) }
+        case .epochEntered, .rollbackProved, .leftOutOfEpoch, .segmentWanted, .healing, .historyAbandoned: break
         case .steppedDown, .replicaCreated, .replicaRemoved, .featureLevelRaised, .staleIncarnation: break
         }
     }

@@ -23,6 +23,9 @@ extension RaftChecker {
     /// witness, whose log the checker has discarded. That process must never write an entry.
     func checkTick(_ process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) -> Bool {
         bounds.checkTick(of: process, shard, output)
+        if !rolledBack.isEmpty, process.shard.trust.comparesLogs, process.shard.trust.state == .trusted {
+            accept(process)
+        }
         guard process.node == directories.strandedWitness else { return true }
         for case .entry(let entry) in output.records {
             fail(
@@ -41,9 +44,13 @@ extension RaftChecker {
 
     // MARK: Processes
 
-    func linked(_ process: SimulatedProcess) {
-        // Acknowledgements from before a rollback are void, but those from now on are binding.
+    /// Acknowledgements from before a rollback are void, but those from now on are binding.
+    private func accept(_ process: SimulatedProcess) {
         if rolledBack.remove(process.shard.directoryID) != nil { forgetPromises(of: process.shard.directoryID) }
+    }
+
+    func linked(_ process: SimulatedProcess) {
+        if !process.shard.trust.comparesLogs { accept(process) }
         let processStart = (incarnation: process.shard.incarnation, since: process.startedAt)
         guard let recorded = linkedProcesses[process.node], recorded.incarnation >= processStart.incarnation else {
             linkedProcesses[process.node] = processStart

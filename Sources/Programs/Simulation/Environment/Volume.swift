@@ -1,3 +1,4 @@
+import LogStore
 import PeerLink
 import Primitives
 
@@ -13,8 +14,8 @@ struct Volume {
     var damagedIdentities: Set<VirtualDisk.File> = []
     /// The lowest incarnation for the next start, which a server keeps in `NextStart`.
     var minimumIncarnation = Incarnation(1)
-    /// Whether the files were copied from another disk, which a server detects by its `CopyDetectionStamp`.
-    var isCopy = false
+    /// What a server would read from its `CopyDetectionStamp`.
+    var origin = CopyDetectionStamp.Origin.original
     /// Whether `warren recover` has run since the last start.
     var isTrusted = false
 

@@ -46,6 +46,7 @@ final class DirectoryFaults: SimulationComponent {
         faults.every(plan.disks.unwitnessedCopies) { [unowned self] in
             UnwitnessedRollback(simulation: simulation).begin()
         }
+        if let pause = plan.disks.snapshots { SnapshotRestores(simulation: simulation, pause: pause).begin() }
         faults.every(plan.wrongNodeID) { [unowned self] in startWithWrongNodeID(anyNode) }
     }
 
@@ -222,14 +223,19 @@ final class DirectoryFaults: SimulationComponent {
         for node in rolledBackNodes {
             guard let copy = copies.removeValue(forKey: node) else { continue }
             simulation.crash(node, isPowerLoss: true)
-            simulation.trace.note(node, "put back", copy.mark.frame, 0)
-            simulation.raftChecker.noteRollback(copy.volume.directoryID)
-            if let directoryID = copy.volume.directoryID { rolledBack.insert(directoryID) }
-            simulation.discardDisk(of: node, for: copy.volume)
-            simulation.coverage.add(.olderCopy)
+            restore(copy.volume, on: node)
         }
         undetectedRollbacks = Set(rolledBackNodes)
         for node in rolledBackNodes { simulation.start(node) }
+    }
+
+    /// Replaces the disk of a stopped node with an older copy.
+    func restore(_ copy: Volume, on node: NodeID) {
+        simulation.trace.note(node, "put back", 0, 0)
+        simulation.raftChecker.noteRollback(copy.directoryID)
+        if let directoryID = copy.directoryID { rolledBack.insert(directoryID) }
+        simulation.discardDisk(of: node, for: copy)
+        simulation.coverage.add(.olderCopy)
     }
 
     /// Whether all other nodes would refuse the node if it started on its older copy.

@@ -122,7 +122,8 @@ final class FaultInjector: SimulationComponent {
     func stop(_ process: SimulatedProcess, attempts: Int = 15) {
         process.loop(after: .milliseconds(20)) { [unowned self] in
             guard hasFaults else { return process.revive() }
-            guard process.shard.balancer.ledGroups > 0, attempts > 0 else { return exit(process) }
+            let balancer = process.shard.balancer
+            guard balancer.ledGroups > 0 || !balancer.isDraining, attempts > 0 else { return exit(process) }
             process.shard.balancer.handOver(now: now)
             process.setNeedsFlush()
             stop(process, attempts: attempts - 1)
@@ -134,8 +135,9 @@ final class FaultInjector: SimulationComponent {
         simulation.coverage.add(.orderlyStop)
         if plant != .leaseKeptAtStop { process.broker.wiring.stop() }
         process.driver.stop()
-        // Its last messages arrive before its connections are closed.
-        scheduler.after(.milliseconds(2)) { [unowned self] in
+        // Its last messages arrive before its connections are closed, and it waits for files unless the disk stalls.
+        let filesWritten = min(max(process.lastFileJobEnd, now) - now, .milliseconds(100))
+        scheduler.after(filesWritten + .milliseconds(2)) { [unowned self] in
             guard process.isAlive else { return }
             simulation.crash(process.node, isPowerLoss: false)
             if !hasFaults { simulation.start(process.node) }

@@ -296,6 +296,8 @@ struct FaultPlan {
         damage = nil
         misdirection = 0
         diskLoss = nil
+        // A group with two voters has no majority without the restored one.
+        if disks.snapshots != nil { (memberRemoval, readmission) = (nil, nil) }
         // Small messages save memory: the checker keeps all entries, so that it can rewind to the surviving ones.
         if disks.losesEntries { largestPadding = 256 }
     }
@@ -325,11 +327,13 @@ struct DiskFaults: Equatable {
 
     /// A disk is rolled back while the only node that could detect the rollback is down.
     var unwitnessedCopies: Interval?
+    /// A disk is restored from a snapshot at any moment, with any nodes down.
+    var snapshots: Interval?
     var areAllRestored = false
 
     var losesEntries: Bool { majority != nil || unwitnessedCopies != nil || areAllRestored }
     /// Whether these faults exclude disk damage and the loss of single disks.
-    var needsIntactDisks: Bool { losesAnother || renewal != nil || losesEntries }
+    var needsIntactDisks: Bool { losesAnother || renewal != nil || snapshots != nil || losesEntries }
 }
 
 extension DiskFaults {
@@ -344,6 +348,7 @@ extension DiskFaults {
         case 3: renewal = mean / 4
         case 4: majority = mean + .seconds(10)
         case 5: unwitnessedCopies = mean
+        case 6: snapshots = mean / 4
         default: break
         }
     }

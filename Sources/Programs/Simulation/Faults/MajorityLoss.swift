@@ -97,7 +97,7 @@ struct MajorityLoss: SimulationComponent {
 
     func recover(_ node: NodeID, by order: ForcedRecovery) {
         var entropy = SeededRandom(seed: random.next())
-        simulation.setVolume(of: node) { ($0.isCopy, $0.isTrusted) = (false, true) }
+        simulation.setVolume(of: node) { ($0.origin, $0.isTrusted) = (.original, true) }
         do throws(LogStoreFailure) {
             try NodeLog.amend(disk: simulation.disk(of: node), randomness: &entropy, order.records)
         } catch {

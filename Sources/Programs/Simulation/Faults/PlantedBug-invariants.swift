@@ -44,6 +44,10 @@ extension PlantedBug {
         case .buriedEarly, .refusedLetterSettled: "no loss"
         case .deletionNotSealed: "conditional deletions"
         case .leaseNotSealed: "queues in use stay"
+        case .staleMemoryTrusted, .oldCountTrusted, .stoppedNodeWitnesses, .minorityWitnesses, .neededNodeSpared,
+            .rollbackForgotten:
+            RestoreScenarios.invariant
+        case .strangerLeads: "election"
         case .historiesMerged: "histories never merge"
         case .answeredByOne, .answeredForMainLoop: "answers hold"
         case .metadataLeaseIgnored, .declaredBeforeFence: "declarations hold"

@@ -36,6 +36,7 @@ extension PlantedBug {
         case .snapshotAckBeforeFsync: .installsBeforeDurable
         case .dismissedCopyCounts: .countsDismissed
         case .olderCopyTrusted: .trustsRestarted
+        case .strangerLeads: .leadsAsStranger
         default: nil
         }
     }
@@ -58,6 +59,11 @@ extension PlantedBug {
         case .emptyReplicaCounted: .settlesAtOnce
         case .survivorsNotHeard: .skipsSurvivorReports
         case .historiesMerged: .mergesHistories
+        case .staleMemoryTrusted: .trustsAnyMemory
+        case .oldCountTrusted: .trustsOldCounts
+        case .stoppedNodeWitnesses: .witnessesAfterStop
+        case .minorityWitnesses: .trustsMinorities
+        case .neededNodeSpared: .sparesNeededNodes
         // A data directory that has lost records also looks rolled back.
         case .olderCopyTrusted, .lostRecordsVote: .trustsRollbacks
         case .awayDiskRetired: .retiresAtOnce

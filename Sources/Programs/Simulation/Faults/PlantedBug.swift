@@ -296,4 +296,18 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case announcementKept = "announcement-kept"
     /// A node answers the declaration of an exchange or a binding that another node has already deleted.
     case staleRepeatAnswered = "stale-repeat-answered"
+    /// A node's memory is a witness although the log is behind it.
+    case staleMemoryTrusted = "stale-memory-trusted"
+    /// A peer is a witness however long it has been away.
+    case oldCountTrusted = "old-count-trusted"
+    /// A node that has stopped gracefully, while a majority went on, is a witness.
+    case stoppedNodeWitnesses = "stopped-node-witnesses"
+    /// A minority of restored nodes can witness each other.
+    case minorityWitnesses = "minority-witnesses"
+    /// A node without a witness votes although a queue has no majority without it.
+    case neededNodeSpared = "needed-node-spared"
+    /// A reboot makes a node forget that its rollback was proved.
+    case rollbackForgotten = "rollback-forgotten"
+    /// After a forced recovery, a new directory campaigns in a group that lists only the node's lost one.
+    case strangerLeads = "stranger-leads"
 }

@@ -203,6 +203,7 @@ extension SimulatedLogWriter: LogWriterShell {
 
     func synced(through frame: UInt64, _ completions: [LogCompletion]) {
         lastFrame = frame
+        simulation.memories[process.node]?.frame = frame
         counts.durable += completions.count
         for completion in completions {
             simulation.raftChecker.synced(completion.ticket, on: process.shard.directoryID)

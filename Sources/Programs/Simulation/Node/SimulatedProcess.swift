@@ -48,8 +48,9 @@ final class SimulatedProcess {
     var publishedDigests: [NodeID: UInt64] = [:]
 
     private var timerGeneration: UInt64 = 0
-    private var lastFileJobEnd = Instant.zero
+    private(set) var lastFileJobEnd = Instant.zero
 
+    var failsToSaveCounts = false
     var diskSlowness: UInt64 = 1 { didSet { simulation.disturbed(node, until: now + .seconds(4)) } }
     var diskStalledUntil = Instant.zero {
         didSet { simulation.disturbed(node, until: diskStalledUntil + .seconds(1)) }
@@ -99,7 +100,11 @@ final class SimulatedProcess {
             return workers[workers.count - 1]
         }
         let volume = simulation.volume(of: node)
-        let directory = DirectoryInfo(on: disk, isCopy: volume.isCopy, isTrusted: volume.isTrusted)
+        let memory = RememberedLog(recovered, after: simulation.memories[node], isRecovered: volume.isTrusted)
+        simulation.memories[node] = memory
+        let origin = recovered.isFresh ? .original : volume.origin
+        let directory = DirectoryInfo(on: disk, origin: origin, memory: memory, isTrusted: volume.isTrusted)
+        if let bug = simulation.plant?.shardBug { shard.plant(bug) }
         driver = NodeDriver(shard, directory: directory, shell: self)
         driver.peerLogPositionsInterval = simulation.plan.load.peerLogPositionsInterval
         broker = SimulatedBroker(self, seed: self.random.next())
@@ -235,6 +240,12 @@ final class SimulatedProcess {
         if case .setQueueMembers = command { simulation.cluster.healing.recordOperatorRequest(request) }
         return request.counter
     }
+
+    /// What `warren vouch` does.
+    @discardableResult func vouch() -> VouchRequest.Answer {
+        defer { setNeedsFlush() }
+        return shard.verifier.vouch(now: now)
+    }
 }
 
 extension SimulatedProcess: NodeShell {
@@ -262,11 +273,25 @@ extension SimulatedProcess: NodeShell {
     func setDiskAlarm(_ isRaised: Bool) { writer.post { $0.hasDiskAlarm = isRaised } }
     func lendSegment() { writer.post { $0.shouldLendSegment = true } }
 
-    /// A virtual file has no inode, so `Volume.isCopy` replaces the `CopyDetectionStamp`. The directory sync is real.
+    /// A virtual file has no inode, so `Volume.origin` replaces the `CopyDetectionStamp`. The directory sync is real.
     func renewStamp() {
         runFileJob { [unowned self] in
             guard !disk.isFull, (try? disk.syncDirectory()) != nil else { return }
-            simulation.setVolume(of: node) { $0.isCopy = false }
+            simulation.setVolume(of: node) { $0.origin = .original }
+        }
+    }
+
+    func markRolledBack() {
+        guard simulation.plant != .rollbackForgotten else { return }
+        runFileJob { [unowned self] in simulation.setVolume(of: node) { $0.origin = .rolledBack } }
+    }
+
+    func remember(_ standing: RememberedLog.Standing) { simulation.memories[node]?.standing = standing }
+
+    func save(_ counts: StoredCounts, completion: @escaping (_ isDurable: Bool) -> Void) {
+        runFileJob { [unowned self] in
+            let isDurable = !failsToSaveCounts && (try? counts.write(to: disk)) != nil
+            loop(after: .microseconds(5)) { completion(isDurable) }
         }
     }
 

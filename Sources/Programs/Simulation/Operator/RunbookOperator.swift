@@ -178,8 +178,10 @@ final class RunbookOperator: SimulationComponent {
     /// A moved data directory: a node restarts on a copy of its data directory.
     private func moveDirectory(of node: NodeID) {
         simulation.crash(node, isPowerLoss: false)
-        simulation.setVolume(of: node) { $0.isCopy = true }
-        guard wait("\(node) is verified on its copy", until: { !simulation.volume(of: node).isCopy }) else { return }
+        simulation.setVolume(of: node) { $0.origin = .copy }
+        guard wait("\(node) is verified on its copy", until: { simulation.volume(of: node).origin == .original }) else {
+            return
+        }
         simulation.coverage.add(.movedDirectory)
     }
 
@@ -206,7 +208,9 @@ final class RunbookOperator: SimulationComponent {
             simulation.nodesKeptDown.insert(node)
             simulation.crash(node, isPowerLoss: true)
         }
+        let began = now
         let isRemoved = wait("\(node) is removed") {
+            if now - began > .seconds(20) { vouchForNodes(awaiting: node) }
             request(avoiding: node) { _ = $0.propose(.forgetNode(node, directoryID)) }
             rebalance(without: node)
         } until: {
@@ -220,6 +224,13 @@ final class RunbookOperator: SimulationComponent {
         guard awaitHealthyCluster() else { return }
         rebalance()
         simulation.coverage.add(.forgottenNode)
+    }
+
+    /// A node that has rebooted without a witness waits for the lost node until an operator vouches for its disk.
+    private func vouchForNodes(awaiting lost: NodeID) {
+        for process in processes where process.shard.verifier.wait == DirectoryWait(.noWitness, for: [lost]) {
+            process.vouch()
+        }
     }
 
     /// A restored majority. The copies are taken at different times, and queues are declared in between and afterwards.

@@ -51,6 +51,7 @@ struct Format: CustomStringConvertible {
         case .gatewayToLoop:
             let content = (try? LoopContent(decoding: item.content))?.content ?? Bytes()
             self.init("gateway payload", versionOf: content, above: 5)
+        case .counts: self.init("counts")
         case .topologyCommands: self.init(metadataCommands: item.content)
         // Entries and snapshots were checked as records.
         case .raft, .snapshot, .repairRequest, .repair, .leadershipRequest, .leadershipDenial, .leader, .leaderToLoop,

@@ -1,5 +1,6 @@
 import LogStore
 import Primitives
+import Raft
 import Replication
 import Topology
 
@@ -117,6 +118,37 @@ struct MemberScenarios: SimulationComponent {
         try script.require(
             script.process(leader).shard.readiness.groupsThatNeedThisNode(apart: [:]).contains(group),
             invariant: "check quorum", "\(leader) may stop although a promotion in \(group) is not committed")
+    }
+
+    /// After a forced recovery, a node replicates the metadata to an empty disk, while the group still lists its lost
+    /// disk as a voter. A restart of all nodes makes it forget that the epoch has committed. It must not campaign.
+    func restartBesideFormerSelf() throws {
+        let (late, stranger, survivors) = (NodeID(1), NodeID(3), [NodeID(4), NodeID(5)])
+        _ = try ScriptedQueue(script, members: [stranger] + survivors)
+        try script.settle()
+        MajorityLoss(simulation: simulation).loseAll(except: survivors)
+        simulation.nodesKeptDown = []
+        for node in nodes where node != late { simulation.start(node) }
+        try script.wait("the new disk has the metadata, and is no member", step: Self.fineStep) {
+            guard let state = process(stranger)?.state(of: .topology), state.durable > .zero,
+                let member = try member(stranger, of: .topology, on: stranger)
+            else { return false }
+            return member.directoryID != simulation.volume(of: stranger).directoryID
+        }
+        for node in nodes { script.kill(node) }
+        for node in nodes where node != late { simulation.start(node) }
+        simulation.coverage.add(.replacedFormerVoter)
+        try script.wait("the new disk is a member", step: .microseconds(200)) {
+            let isMember =
+                try member(stranger, of: .topology, on: stranger)?.directoryID
+                == simulation.volume(of: stranger).directoryID
+            try script.require(
+                isMember || script.state(of: .topology, on: stranger).role == .follower, invariant: "election",
+                "\(stranger) campaigns although it is no member")
+            return isMember
+        }
+        simulation.start(late)
+        try script.settle()
     }
 
     private func member(_ member: NodeID, of group: GroupID, on node: NodeID) throws -> GroupDescriptor.Member? {

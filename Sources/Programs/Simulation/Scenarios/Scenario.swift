@@ -54,6 +54,10 @@ package enum Scenario: String, CaseIterable, Sendable {
     case returningSubscribers = "returning-subscribers"
     case alternateExchanges = "alternate-exchanges"
     case repeatedDeclarations = "repeated-declarations"
+    case reboots
+    case restoredDisk = "restored-disk"
+    case restoredMinority = "restored-minority"
+    case formerVoter = "former-voter"
 
     var usesTenant: Bool {
         [.blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit, .stalledPublisher]
@@ -109,6 +113,9 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .cutOffMember: .publishPastCutMember
         case .closedChannels: .requestAfterClose
         case .forgottenCandidacy: .forgottenCandidacy
+        case .reboots: .witnessedReboot
+        case .restoredDisk, .restoredMinority: .setAside
+        case .formerVoter: .replacedFormerVoter
         case .boundedWaits, .slowSyncs, .slowFollowers, .repeatedDeclarations: .timedRequest
         }
     }
@@ -160,6 +167,10 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .survivorInTransfer: try MemberScenarios(script: script).loseMajorityDuringTransfer()
         case .survivorAheadOfMetadata: try MemberScenarios(script: script).loseMajorityDuringMove()
         case .uncommittedPromotion: try MemberScenarios(script: script).checkQuorumDuringPromotion()
+        case .reboots: try RestoreScenarios(script).restartWithNodeDown()
+        case .restoredDisk: try RestoreScenarios(script).restoreWithNodeDown()
+        case .restoredMinority: try RestoreScenarios(script).restoreMinority()
+        case .formerVoter: try MemberScenarios(script: script).restartBesideFormerSelf()
         case .growth: try MemberScenarios(script: script).grow()
         case .lostZone: try LastingOutages(script: script).loseZone(around: NodeID(1), confirmLimit: .seconds(2))
         // The first learner and the first free node are both in the wrong zone to replace node 3.
@@ -179,6 +190,9 @@ extension PlantedBug {
         case .leaderGuessed: .cutOffMember
         case .closeConfirmedEarly: .closedChannels
         case .termReused: .forgottenCandidacy
+        case .staleMemoryTrusted, .oldCountTrusted, .stoppedNodeWitnesses, .rollbackForgotten: .restoredDisk
+        case .minorityWitnesses, .neededNodeSpared: .restoredMinority
+        case .strangerLeads: .formerVoter
         case .allLettersRecalled, .floorNotSent, .floorPassesBlocked: .blockedLetters
         case .gapsNotClosed, .unroutableJobDropped: .keptLetters
         case .letterInTransitMoved, .lateCopyStored: .movedLetters
@@ -275,7 +289,12 @@ extension FaultPlan {
             shard.readAhead = 4 << 10
             // Only with this fault in the plan does the checker keep the entries that it needs to rewind.
             disks.majority = .seconds(1)
-        case .survivorAheadOfMetadata:
+        case .reboots, .restoredDisk: prepareForTiming(sync: .milliseconds(1))
+        case .restoredMinority:
+            prepareForTiming(sync: .milliseconds(1))
+            // Two restored nodes could be the majority of a queue with three replicas.
+            (nodes, hasSmallGroups, hasLargeGroups) = (5, false, true)
+        case .survivorAheadOfMetadata, .formerVoter:
             nodes = 5
             disks.majority = .seconds(1)
         // Snapshots must be rare, because a follower that is offered one redirects its readers anyway.

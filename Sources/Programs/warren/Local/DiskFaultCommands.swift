@@ -142,9 +142,9 @@ struct CutPowerCommand: LocalSubcommand {
         commandName: "cut-power",
         abstract: "Cuts the power of one node or all, and starts them again. Needs root.",
         discussion: """
-            A node falls silent without closing its connections, and its disk loses all that was not synced. If the \
-            load is on, the command then waits for the messages that were at risk. The exit status is 1 if one is \
-            missing, or if a node does not start.
+            A node falls silent without closing its connections, and loses its memory and all that was not \
+            synced. If the load is on, the command then waits for the messages that were at risk. The exit status is \
+            1 if one is missing, or if a node does not start.
 
             \(dedicatedDiskHelp)
             """)

@@ -169,14 +169,11 @@ struct RecoverCommand: DataDirectoryCommand {
     }
 
     private func askForConfirmation() -> Bool {
-        print(
+        Confirmation.ask(
             lost.isEmpty
                 ? "Data that is missing from this directory will be lost permanently, unless another node "
-                    + "has it. Continue? (yes/no)"
-                : "Data that only the lost nodes had will be lost permanently, even if they return. Continue? (yes/no)",
-            terminator: " ")
-        fflush(nil)
-        return readLine()?.lowercased() == "yes"
+                    + "has it. Continue?"
+                : "Data that only the lost nodes had will be lost permanently, even if they return. Continue?")
     }
 
     /// Opens the data directory for writing, and cancels any pending order to set its data aside at the next start.

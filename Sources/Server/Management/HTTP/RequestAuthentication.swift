@@ -139,8 +139,10 @@ struct RequestAuthentication: RouterMiddleware {
                     }
                     done(.success((principal, record)))
                 case .success(let principal): done(.success((principal, nil)))
-                case .failure(let refusal) where refusal.isWrongPassword && !broker.isReady:
-                    let message = "the node has just started and may not have all users and passwords yet"
+                case .failure(let refusal) where !broker.isReady && (refusal.isWrongPassword || refusal == .noUsers):
+                    // The readiness check gives the same reason without a login.
+                    let reason = NotReadyReason(broker).map { "\($0). " } ?? ""
+                    let message = "\(reason)The node may not have all users and passwords yet"
                     done(.failure(HTTPError(.serviceUnavailable, message: message)))
                 case .failure(let refusal): done(.failure(refusal))
                 }
@@ -150,9 +152,8 @@ struct RequestAuthentication: RouterMiddleware {
 
     private static func error(for refusal: LoginRefusal, _ scheme: String, advice: String?) -> HTTPError {
         switch refusal {
-        case .noUsers: HTTPError(.serviceUnavailable, message: "\(refusal)")
         case _ where refusal.isUnavailable: Refusals.backendUnavailable
-        case .wrongPassword, .unknownUser, .notLoopback, .builtInPassword, .unavailable, .refused, .byAll:
+        case .wrongPassword, .unknownUser, .notLoopback, .builtInPassword, .noUsers, .unavailable, .refused, .byAll:
             self.refusal(advice.map { "Login failed. \($0)" } ?? "Login failed", scheme)
         case .tooManyGuesses(let pause):
             HTTPError(.tooManyRequests, headers: [.retryAfter: "\(pause.seconds)"], message: "\(refusal)")

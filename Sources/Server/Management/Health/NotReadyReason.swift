@@ -12,6 +12,8 @@ package struct NotReadyReason: Hashable, Sendable {
     package var unlinked: [String]
     /// The nodes that have a peer link but whose heartbeats do not arrive.
     package var silent: [String]
+    /// The peers that do not vote before the other nodes have confirmed their data.
+    var waiting: [String] = []
 
     package init(_ blockingReason: ServiceBlockingReason, unlinked: [String] = [], silent: [String] = []) {
         self.blockingReason = blockingReason
@@ -32,13 +34,17 @@ package struct NotReadyReason: Hashable, Sendable {
         self.init(
             blockingReason, unlinked: names { !shard.isLinked($0) },
             silent: names { shard.isLinked($0) && !shard.isUp($0) })
+        waiting = names(shard.counts.waitingPeers.contains)
     }
 }
 
 extension NotReadyReason: CustomStringConvertible {
     /// One sentence with the reason, the progress or remedy, and the unreachable nodes.
     package var description: String {
-        let missing = [("not connected to ", unlinked), ("no heartbeats from ", silent)].filter { !$0.1.isEmpty }
+        let missing = [
+            ("not connected to ", unlinked), ("no heartbeats from ", silent),
+            ("not voting before all nodes are back, see their readiness: ", waiting),
+        ].filter { !$0.1.isEmpty }
             .map { $0.0 + $0.1.joined(separator: ", ") }
         return reason + (missing.isEmpty ? "" : " (" + missing.joined(separator: "; ") + ")")
     }
@@ -62,12 +68,8 @@ extension NotReadyReason: CustomStringConvertible {
             "the node's data directory was rolled back to an older copy. It is resynchronized once the other "
                 + "nodes form a majority without it, so start all of them. Only if their data is lost or restored "
                 + "too, see 'warren recover --help'; recovery can lose confirmed messages"
-        case .unverifiedCopy(let nodes) where nodes.isEmpty:
-            "the node's data directory may be a copy, and other nodes get a moment to connect"
-        case .unverifiedCopy(let nodes):
-            "the node's data directory may be a copy, and \(NotReadyReason.list(nodes)) must confirm that it is up to "
-                + "date: start all nodes. If that is impossible and the data is the node's latest, "
-                + "stop the node and run 'warren recover --moved --unsafe DIRECTORY'"
+        case .unverified(let wait): "\(wait)"
+        case .exchangingCounts: "the node and its peers cannot witness each other's restarts yet"
         case .diverged(let nodes):
             "the node's history differs from that of \(NotReadyReason.list(nodes)), because a node was restored from "
                 + "an older copy: start all nodes, so that the side with a majority can replace the other"

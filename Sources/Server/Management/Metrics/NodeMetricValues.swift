@@ -41,6 +41,7 @@ struct NodeMetricValues: Sendable {
     let shards: Int
     let faults: [ConfigurationFault]
     var peers: [(name: String, status: PeerStatus)]
+    var directoryWait: DirectoryWait?
 
     /// The statistics of one event loop.
     struct Part: Sendable {
@@ -102,6 +103,7 @@ struct NodeMetricValues: Sendable {
         shards = replication.configuration.shard.shards
         clockError = shard.clock.error
         leaderlessGroups = shard.campaigns.leaderlessGroups
+        directoryWait = replication.shard.verifier.wait
         peers = replication.peerStatus.map { (Nodes.name(of: $0.endpoint.node, in: topology), $0) }
         protocols = broker.reportedProtocols { key in
             parts.contains { $0.clients[key].connections > 0 || $0.traffic[key] != MessageTraffic() }

@@ -268,6 +268,13 @@ extension Exposition {
             [(Exposition.raftSystem, Double(node.writtenBytes))])
         let linked = node.peers.map { ([("peer", $0.name)], $0.status.linked == nil ? 0.0 : 1) }
         family(.gauge, "warren_peer_connected", "Is 1 if this node is connected to the peer", linked)
+        let awaited = node.peers.map { peer in
+            guard let wait = node.directoryWait, wait.nodes.contains(peer.status.endpoint.node) else {
+                return ([("peer", peer.name)], 0.0)
+            }
+            return ([("peer", peer.name), ("reason", wait.cause.rawValue)], 1)
+        }
+        family(.gauge, "warren_peer_awaited", "Is 1 if this node does not vote until the peer has answered", awaited)
         family(
             .gauge, "warren_peer_pending_bytes", "Bytes waiting to be sent to the peer",
             node.peers.map { ([("peer", $0.name)], Double($0.status.traffic.buffered)) })

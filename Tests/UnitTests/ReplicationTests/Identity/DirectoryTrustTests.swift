@@ -34,10 +34,21 @@ import Testing
     @Test func copiedDirectoryReplicatesOnlyAfterVerification() {
         for trust in reachable where trust.awaitsVerification {
             #expect(!trust.mayReplicate)
-            for (evidence, next) in successors(of: trust) where evidence != .copyVerified {
-                #expect(next.awaitsVerification || next.state == .rolledBack)
+            for (evidence, next) in successors(of: trust) where evidence != .verified {
+                let isExcused =
+                    evidence == .witnessed && trust.state == .unwitnessed
+                    || evidence == .vouched && !trust.isRollbackProved
+                #expect(next.awaitsVerification || next.state == .rolledBack || isExcused)
             }
         }
+    }
+
+    @Test func logsAreComparedFromAWaitUntilTheOperatorVouches() {
+        #expect(!trust(after: [.restarted, .voterWaitEnded]).comparesLogs)
+        #expect(
+            trust(after: [.rebooted, .witnessed]).comparesLogs && trust(after: [.mayBeCopy, .verified]).comparesLogs)
+        #expect(!trust(after: [.rebooted, .witnessed, .vouched]).comparesLogs)
+        #expect(trust(after: [.rebooted, .foundOutdated, .vouched, .witnessed]).state == .outdated)
     }
 
     @Test func forcedRecoveryCannotLeadBeforeNewEpoch() {
@@ -48,12 +59,12 @@ import Testing
     }
 
     @Test func aRecoveredCopyNeedsItsEpochAndItsVerificationInAnyOrder() {
-        #expect(trust(after: [.recoveryOrdered, .mayBeCopy, .epochEntered, .copyVerified]).state == .trusted)
-        #expect(trust(after: [.recoveryOrdered, .mayBeCopy, .copyVerified, .epochEntered]).state == .trusted)
+        #expect(trust(after: [.recoveryOrdered, .mayBeCopy, .epochEntered, .verified]).state == .trusted)
+        #expect(trust(after: [.recoveryOrdered, .mayBeCopy, .verified, .epochEntered]).state == .trusted)
     }
 
     @Test func unverifiedNodeLeadsOnlySingleReplicaQueues() {
-        for waiting in [trust(after: [.restarted]), trust(after: [.mayBeCopy])] {
+        for waiting in [trust(after: [.restarted]), trust(after: [.rebooted]), trust(after: [.mayBeCopy])] {
             #expect(waiting.mayLead(isSoleReplica: true) && !waiting.mayLead(isSoleReplica: false))
         }
     }

@@ -71,29 +71,29 @@ import Topology
 
     @Test func aCopiedDirectoryDoesNotVoteWhileANodeIsMissing() throws {
         let (nodes, queue) = try ToyNodes.restoredWhileThirdNodeWasDown(elections: 0)
-        nodes[2].copyVerifier.begin()
+        nodes[2].verifier.begin()
         nodes.link(two, three)
         nodes.advance(milliseconds: 2_000)
         #expect(
-            nodes.servingLeader(of: queue) == nil && nodes[2].trustEnforcer.blockingReason == .unverifiedCopy([one]))
+            nodes.servingLeader(of: queue) == nil
+                && nodes[2].trustEnforcer.blockingReason == .unverified(DirectoryWait(.copy, for: [one])))
         nodes.heal(one)
         nodes.advance(milliseconds: 1_000)
-        #expect(nodes.messages(in: queue, on: 3) == 20 && !has(.copyVerified, on: two, in: nodes))
+        #expect(nodes.messages(in: queue, on: 3) == 20 && !has(.directoryVerified(by: .verified), on: two, in: nodes))
     }
 
     @Test func reportedLogEndIsForgottenWhenItsDiskIsLost() throws {
-        var configuration = ShardConfiguration()
-        configuration.verifiesEveryStart = true
-        let nodes = ToyNodes.registered(configuration)
+        let nodes = ToyNodes.registered(ShardConfiguration())
         let (queue, short) = (GroupID(99), LogEnd(term: Term(1), index: LogIndex(5), mayLead: true))
-        nodes[1].copyVerifier.note([queue: LogEnd(term: Term(1), index: LogIndex(9), mayLead: true)], from: two)
+        for evidence in [DirectoryTrust.Evidence.rebooted, .witnessed] { nodes[1].trustEnforcer.report(evidence) }
+        nodes[1].verifier.note([queue: LogEnd(term: Term(1), index: LogIndex(9), mayLead: true)], from: two)
         nodes.cut(two)
         nodes.advance(milliseconds: 1_000)
-        #expect(!nodes[1].copyVerifier.allowsLeader(of: queue, endingAt: short))
+        #expect(!nodes[1].verifier.allowsLeader(of: queue, endingAt: short))
         nodes.loseDisk(of: two, newStore: StoreID(high: 8, low: 2))
         nodes.heal(two)
         nodes.advance(milliseconds: 5_000)
-        #expect(nodes[1].copyVerifier.allowsLeader(of: queue, endingAt: short))
+        #expect(nodes[1].verifier.allowsLeader(of: queue, endingAt: short))
     }
 
     @Test func copiedSingleNodeDirectoryWaitsForNewlyConfiguredPeers() {
@@ -102,9 +102,9 @@ import Topology
         nodes.cut(one)
         nodes.advance(milliseconds: 100)
         nodes.restart(one)
-        nodes[1].copyVerifier.begin()
+        nodes[1].verifier.begin()
         nodes.advance(milliseconds: 2_000)
-        #expect(nodes[1].topologyLeader == nil && nodes[1].copyVerifier.missing == [two, three])
+        #expect(nodes[1].topologyLeader == nil && nodes[1].verifier.missing == [two, three])
         nodes.heal(one)
         nodes.advance(milliseconds: 2_000)
         #expect(nodes[1].topologyLeader == one && !nodes[1].trust.awaitsVerification)
@@ -117,13 +117,13 @@ import Topology
         for node in copies { nodes.cut(node) }
         for node in copies {
             nodes.restart(node)
-            nodes[node.rawValue].copyVerifier.begin()
+            nodes[node.rawValue].verifier.begin()
         }
         nodes[2].addPeer(NodeID(4))
         for node in copies { nodes.link(one, node) }
         nodes.link(two, three)
         nodes.advance(milliseconds: 500)
-        #expect(nodes[2].copyVerifier.missing == (isMajority ? [NodeID(4)] : []))
+        #expect(nodes[2].verifier.missing == (isMajority ? [NodeID(4)] : []))
         // Node 3 is not configured with node 4. It only waits briefly in case an unknown node connects.
         #expect(nodes[3].trust.awaitsVerification == isMajority)
         nodes.advance(milliseconds: 500)
@@ -137,10 +137,10 @@ import Topology
         nodes.advance(milliseconds: 1_100)
         nodes.cut(two)
         nodes.restart(two)
-        nodes[2].copyVerifier.begin()
+        nodes[2].verifier.begin()
         nodes.heal(two)
         nodes.advance(milliseconds: 500)
-        #expect(has(.copyVerified, on: two, in: nodes) && nodes.messages(in: queue, on: 2) == 5)
+        #expect(has(.directoryVerified(by: .verified), on: two, in: nodes) && nodes.messages(in: queue, on: 2) == 5)
         nodes.cut(one)
         nodes.advance(milliseconds: 300)
         #expect(nodes.servingLeader(of: queue) != nil)

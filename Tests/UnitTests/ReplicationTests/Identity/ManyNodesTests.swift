@@ -68,9 +68,9 @@ import Topology
         let others = try learners(of: nodes)
         let copy = nodes[others[0].rawValue]
         nodes.cut(copy.node)
-        copy.copyVerifier.begin()
+        copy.verifier.begin()
         for peer in copy.peerNodes where peer != others[1] { nodes.link(copy.node, peer) }
-        #expect(copy.copyVerifier.missing == [others[1]])
+        #expect(copy.verifier.missing == [others[1]])
         nodes.link(copy.node, others[1])
         #expect(!copy.trust.awaitsVerification)
     }
@@ -84,9 +84,9 @@ import Topology
         nodes.advance(milliseconds: 600)
         nodes.cut(newcomer)
         try #require(!copy.peerNodes.contains(newcomer))
-        copy.copyVerifier.begin()
+        copy.verifier.begin()
         for peer in copy.peerNodes { nodes.link(copy.node, peer) }
-        #expect(copy.copyVerifier.missing == [newcomer])
+        #expect(copy.verifier.missing == [newcomer])
         copy.addPeer(newcomer)
         nodes.link(copy.node, newcomer)
         #expect(!copy.trust.awaitsVerification)

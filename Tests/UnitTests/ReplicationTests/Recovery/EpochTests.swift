@@ -107,7 +107,7 @@ import Topology
     @Test func unverifiedCopyDoesNotCountAsIntactVoter() throws {
         let (nodes, queue) = try ToyNodes.restoredWhileThirdNodeWasDown(elections: 0)
         nodes.recover(two)
-        nodes[3].copyVerifier.begin()
+        nodes[3].verifier.begin()
         nodes.link(two, three)
         nodes.advance(milliseconds: 4_000)
         #expect(epochs(nodes) == [0, 0, 0])

@@ -1,0 +1,29 @@
+import Primitives
+import Topology
+
+/// The end of each peer's logs, as first reported to this process. The start histories alone do not show every
+/// rollback: a peer may have committed entries with this node's lost writes before it recorded this node's position.
+struct ReportedLogEnds {
+    private var reports: [NodeID: (directoryID: StoreID?, epoch: EpochRange, ends: [GroupID: LogEnd])] = [:]
+
+    var peers: some Collection<NodeID> { reports.keys }
+
+    func contains(_ peer: NodeID) -> Bool { reports[peer] != nil }
+
+    mutating func add(_ ends: [GroupID: LogEnd], from peer: NodeID, in shard: any ShardContext) {
+        guard reports[peer] == nil else { return }
+        let relevantEnds = ends.filter { $0.value.mayLead && shard.hosts($0.key) }
+        reports[peer] = (shard.peers[peer]?.directoryID, shard.epoch.range, relevantEnds)
+    }
+
+    /// Whether a peer has reported a log that is ahead of `end`. A report no longer counts after a forced recovery, or
+    /// once its directory has been replaced, because no candidate could catch up with it then.
+    func isAhead(_ peer: NodeID, of end: LogEnd, _ group: GroupID, in shard: any ShardContext) -> Bool {
+        guard let report = reports[peer], let reported = report.ends[group], reported > end,
+            report.epoch == shard.epoch.range, let directoryID = report.directoryID
+        else { return false }
+        // The metadata group needs a leader to record a replacement, so use the peer's connection instead.
+        return group == .topology
+            ? directoryID == shard.peers[peer]?.directoryID : !shard.topology.isReplaced(directoryID, of: peer)
+    }
+}
