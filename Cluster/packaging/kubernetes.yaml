@@ -163,6 +163,8 @@ spec:
             # Kubernetes 1.35 and later copy the zone label from the machine. Without it, the node has no zone.
             - name: WARREN_NODE_TAGS_AZ
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - name: RUNTIME_DIRECTORY
+              value: /run/warren
             - name: WARREN_CLUSTER_FORMATION_PEER_DISCOVERY_BACKEND
               value: k8s
             - name: WARREN_CLUSTER_FORMATION_K8S_HOSTNAME_SUFFIX
@@ -232,8 +234,12 @@ spec:
               memory: 1Gi
           volumeMounts:
             - {name: data, mountPath: /var/lib/warren}
+            - {name: memory, mountPath: /run/warren}
             - {name: configuration, mountPath: /etc/warren/conf.d, readOnly: true}
       volumes:
+        # It outlives the container but not the pod, so that a node can tell a restart from a restored volume.
+        - name: memory
+          emptyDir: {medium: Memory, sizeLimit: 1Mi}
         - name: configuration
           configMap: {name: "warren"}
   # The claims outlive their pods, so that a scale-down that skips `warren cluster forget` deletes no data.

@@ -136,8 +136,8 @@ def test_the_default_image_is_that_of_this_release(custom_manifest):
 def test_extra_variables_and_volumes_reach_the_pods(custom_manifest):
     assert custom_manifest.container["env"][-1:] == VALUES["extraEnv"]
     assert custom_manifest.container["envFrom"] == VALUES["extraEnvFrom"]
-    assert custom_manifest.container["volumeMounts"][3:] == VALUES["extraVolumeMounts"]
-    assert custom_manifest.pod["volumes"][2:] == VALUES["extraVolumes"]
+    assert custom_manifest.container["volumeMounts"][4:] == VALUES["extraVolumeMounts"]
+    assert custom_manifest.pod["volumes"][3:] == VALUES["extraVolumes"]
 
 
 def test_no_pod_has_an_api_token(custom_manifest):

@@ -12,6 +12,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import tempfile
 
 import yaml
 
@@ -120,6 +121,8 @@ class Pod:
         self.address = f"10.244.0.{serial}"
         self.directory = directory / f"pod-{serial}"
         self.volume = directory / f"data-{name}"
+        self.memory = tempfile.TemporaryDirectory(dir="/dev/shm")
+        os.chmod(self.memory.name, 0o777)
         self.variables = manifest.variables(name)
         self.user = [manifest.pod["securityContext"][key] for key in ("runAsUser", "runAsGroup")]
         self.sandbox = subprocess.Popen(
@@ -148,6 +151,9 @@ class Pod:
         self.volume.chmod(0o2775)
         sources = {self.manifest.set["volumeClaimTemplates"][0]["metadata"]["name"]: self.volume}
         for volume in self.manifest.pod.get("volumes", []):
+            if "emptyDir" in volume:
+                sources[volume["name"]] = self.memory.name
+                continue
             sources[volume["name"]] = self.directory / volume["name"]
             for name, text in self.manifest.files(volume).items():
                 self.write(f"{volume['name']}/{name}", text)

@@ -269,6 +269,19 @@ tests:
             exp_annotations: {summary: 'a has set data aside, which may hold the only copies of confirmed messages.'}
       - {alertname: WarrenDataSetAside, eval_time: 7m}
 
+  - name: A node that waits for a peer names it
+    interval: 1m
+    input_series:
+      - {series: 'warren_peer_awaited{job="warren", instance="a", peer="b", reason="no_witness"}', values: 1x3 stale}
+      - {series: 'warren_peer_awaited{job="warren", instance="a", peer="c"}', values: 0x5}
+    alert_rule_test:
+      - alertname: WarrenNodeAwaitsPeer
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: warren, instance: a, peer: b, reason: no_witness}
+            exp_annotations: {summary: a does not vote until b has confirmed its data (no_witness).}
+      - {alertname: WarrenNodeAwaitsPeer, eval_time: 5m}
+
   - name: Queues that need one zone are counted once and named
     interval: 1m
     input_series:

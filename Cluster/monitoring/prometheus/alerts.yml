@@ -84,6 +84,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has set data aside, which may hold the only copies of confirmed messages."
 
+      - alert: WarrenNodeAwaitsPeer
+        expr: warren_peer_awaited{job="warren"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            {{ $labels.instance }} does not vote until {{ $labels.peer }} has confirmed its data ({{ $labels.reason }}).
+
       - alert: WarrenQueueWithoutLeader
         expr: warren_queues_without_leader{job="warren"} > 0
         for: 1m

@@ -62,6 +62,8 @@ spec:
             - name: WARREN_CLUSTER_SELF_HEALING_CONCURRENCY
               value: {{ int .Values.selfHealing.concurrency | quote }}
             {{- end }}
+            - name: RUNTIME_DIRECTORY
+              value: /run/warren
             - name: WARREN_CLUSTER_FORMATION_PEER_DISCOVERY_BACKEND
               value: k8s
             - name: WARREN_CLUSTER_FORMATION_K8S_HOSTNAME_SUFFIX
@@ -133,6 +135,7 @@ spec:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/warren}
+            - {name: memory, mountPath: /run/warren}
             - {name: configuration, mountPath: /etc/warren/conf.d, readOnly: true}
             {{- if .Values.tls.secretName }}
             - {name: tls, mountPath: /etc/warren/tls, readOnly: true}
@@ -141,6 +144,9 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
+        # It outlives the container but not the pod, so that a node can tell a restart from a restored volume.
+        - name: memory
+          emptyDir: {medium: Memory, sizeLimit: 1Mi}
         - name: configuration
           configMap: {name: {{ include "warren.fullname" . | quote }}}
         {{- with .Values.tls.secretName }}
