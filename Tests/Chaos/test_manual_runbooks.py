@@ -3,6 +3,7 @@ import json
 import os
 
 import pytest
+from data_directories import memory_path
 from local_cluster import wait_for
 from manual_site import WORKSTATION, Deployment, code_blocks, sections
 
@@ -183,6 +184,19 @@ def test_rebuild_a_cluster_from_a_backup(deployment):
     assert_healthy(deployment, FIRST)
 
 
+def test_a_node_waits_after_a_reboot(deployment):
+    deployment.shell(3, "systemctl stop")
+    publish_confirmed(deployment, 1, LATER)
+    deployment.kill(1, 2)
+    memory_path(deployment.path(2, "var/lib/warren")).unlink()
+    deployment.shell(3, "systemctl start")
+    deployment.shell(2, "systemctl start; until [[ $(warren check ready 2>&1) = *'node 1 must'* ]]; do sleep 0.1; done")
+    deployment.run(*RUNBOOKS["A node waits after a reboot"])
+    deployment.shell(2, READY)
+    deployment.shell(1, "systemctl start")
+    assert_healthy(deployment, FIRST + LATER)
+
+
 def rescue(deployment, options=LOST):
     wait_for(deployment.path(1, "var/lib/warren/set-aside-1").exists, what="the old data to be set aside")
     deployment.shell(1, READY)
@@ -197,8 +211,8 @@ def test_rescue_messages_that_were_set_aside_after_a_volume_snapshot(deployment)
     deployment.shell(2, SAVE)
     publish_confirmed(deployment, 1, LATER)
     deployment.shell(1, "systemctl stop")
-    # Without the file `stamp`, the node cannot detect that its directory is a copy, as with a volume snapshot.
-    deployment.shell(2, f"{RESTORE}; rm /var/lib/warren/stamp; systemctl start")
+    # The operator wrongly declares the copy to be the node's latest state.
+    deployment.shell(2, f"{RESTORE}; warren recover /var/lib/warren --moved --unsafe; systemctl start")
     deployment.shell(3, f"systemctl start; {READY}")
     publish_confirmed(deployment, 3, [b"meanwhile"])
     deployment.shell(1, "systemctl start")

@@ -5,7 +5,8 @@ import shutil
 import pytest
 
 from cluster_state import after, log_of
-from data_directories import await_unused_incarnation, directory, restore_copy, stop_and_copy
+from data_directories import (await_unused_incarnation, data_path, directory, memory_path, reboot, restore_copy,
+                              stop_and_copy, vouch)
 from last_node import recover
 from local_cluster import NODES, ask, exchange, http_port, run, wait_for, warren
 from scraping import scrape_port, total
@@ -40,8 +41,14 @@ def restore_while_peers_are_down(elections=0, block_level=False):
     if block_level:
         # Simulate a volume snapshot: without the file `stamp`, the node cannot detect that its directory is a copy.
         (pathlib.Path(directory(2)) / "stamp").unlink(missing_ok=True)
+        reboot(2)
     for node in (2, 3):
         run("Cluster/node", node, "start", "--no-wait")
+
+
+def vouch_wrongly(node):
+    wait_for(lambda: "warren vouch" in readiness(node), what="the advice")
+    assert vouch(node).returncode == 0
 
 
 def test_restored_node_does_not_vote_until_the_up_to_date_peer_returns(alone):
@@ -59,6 +66,7 @@ def test_restored_node_does_not_vote_until_the_up_to_date_peer_returns(alone):
     pytest.param(0, marks=pytest.mark.long), 1, pytest.param(3, marks=pytest.mark.long)])
 def test_up_to_date_node_sets_its_data_aside_if_a_majority_continued_from_a_volume_snapshot(alone, elections):
     restore_while_peers_are_down(elections, block_level=True)
+    vouch_wrongly(2)
     wait_for(lambda: count(3, "q") == 0, what="a majority without the witness")
     publish(3, "q", 30, size=200)
     log_offset = len(log_of(1))
@@ -89,6 +97,7 @@ def test_volume_snapshot_restore_loses_nothing_with_verify_every_start(new_clust
     await_unused_incarnation(2)
     restore_copy(2)
     (pathlib.Path(directory(2)) / "stamp").unlink()
+    reboot(2)
     for node in (2, 3):
         run("Cluster/node", node, "start", "--no-wait")
     for node in (2, 3):
@@ -100,8 +109,11 @@ def test_volume_snapshot_restore_loses_nothing_with_verify_every_start(new_clust
 def test_restored_majority_elects_no_leader_while_the_up_to_date_node_is_paused(alone):
     declare(1, "q")
     wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags", 1)), what="the feature level")
+    # The machines are restored with their memory, so only the paused node can object.
+    memories = {}
     for node in (2, 3):
         stop_and_copy(node)
+        memories[node] = memory_path(data_path(node)).read_bytes()
     run("Cluster/up")
     publish(1, "q", 20)
     for node in (2, 3):
@@ -111,6 +123,7 @@ def test_restored_majority_elects_no_leader_while_the_up_to_date_node_is_paused(
         await_unused_incarnation(node)
         restore_copy(node)
         (pathlib.Path(directory(node)) / "stamp").unlink()
+        memory_path(data_path(node)).write_bytes(memories[node])
     run("Cluster/node", 1, "pause")
     for node in (2, 3):
         run("Cluster/node", node, "start", "--no-wait")
@@ -144,8 +157,10 @@ def test_up_to_date_node_detects_a_rollback_of_only_the_last_few_writes(alone):
         run("Cluster/node", node, "kill")
     restore_copy(2)
     (pathlib.Path(directory(2)) / "stamp").unlink()
+    reboot(2)
     for node in (2, 3):
         run("Cluster/node", node, "start", "--no-wait")
+    vouch_wrongly(2)
     wait_for(lambda: count(3, "q") == 1, what="a majority without the witness")
     publish(3, "q", 3)
     log_offset = len(log_of(1))
@@ -166,7 +181,7 @@ def test_directories_can_be_moved(alone, nodes):
     for node in nodes:
         move_directory(node)
     run("Cluster/up")
-    after(2, 0, "all nodes have confirmed that this copied data directory is up to date")
+    after(2, 0, "the other nodes have confirmed that this data directory is up to date")
     # The verified directory no longer counts as a copy, so its node needs only a majority to start.
     for node in (1, 2):
         run("Cluster/node", node, "stop")
@@ -195,7 +210,7 @@ def test_an_operator_can_accept_a_move_while_a_node_is_down(alone):
     publish(2, "q", 10)
     move_directory(2)
     run("Cluster/node", 2, "start", "--no-wait")
-    wait_for(lambda: "warren recover --moved" in readiness(2), what="the advice")
+    wait_for(lambda: "node 1 must confirm" in readiness(2), what="the reason")
     run("Cluster/node", 2, "stop")
     assert "Nothing was written" in recover("--moved", node=2).stdout
     recover("--moved", "--unsafe", "--yes", node=2)
@@ -210,6 +225,7 @@ def test_a_backup_that_overwrites_the_files_in_place_is_detected(alone):
     for node in (1, 2):
         run("Cluster/node", node, "stop")
     shutil.copytree(directory(2) + ".copy", directory(2), dirs_exist_ok=True)
+    reboot(2)
     log_offset = len(log_of(2))
     run("Cluster/node", 2, "start", "--no-wait")
     after(2, log_offset, "this data directory is a copy")

@@ -16,7 +16,8 @@ import pika
 import pytest
 
 from channels import confirming, message_count, numbered, publish_and_close, publish_in_transaction
-from cluster_state import leader
+from cluster_state import after, leader, log_of
+from data_directories import await_unused_incarnation, reboot, restore_copy, take_snapshot
 from local_cluster import amqp_port, ask, connect, exchange, is_healthy, run, wait_for, warren
 from local_mqtt import await_all_nodes, mqtt_port
 from many_queues import PacedLoad, assert_delivered, declare_all
@@ -118,6 +119,46 @@ def test_nodes_are_upgraded_one_after_another(older):
     wait_for(lambda: run("Cluster/leader", queues[0], check=False).stdout.startswith("2 "), what="the new leader")
     for queue in queues:
         judge(there[queue], drain(queue))
+
+
+def test_two_nodes_are_upgraded_and_rebooted_while_the_third_is_dead(older):
+    there = fill(["q"], 100)
+    run("Cluster/node", 3, "kill")
+    for node in (1, 2):
+        run("Cluster/node", node, "stop")
+        run("Cluster/node", node, "start")
+    for node in (1, 2):
+        run("Cluster/node", node, "stop")
+    reboot(1, 2)
+    run("Cluster/node", 1, "start", "--no-wait")
+    run("Cluster/node", 2, "start")
+    run("Cluster/node", 1, "wait")
+    judge(there["q"], drain("q"))
+
+
+def test_a_proved_rollback_is_not_forgotten_on_the_way_back(older):
+    there = fill(["q"], 10)
+    run("Cluster/node", 2, "stop")
+    run("Cluster/node", 2, "start")
+    run("Cluster/node", 3, "stop")
+    take_snapshot(2)
+    publish_and_close(connect(1), "q", [b"later"])
+    run("Cluster/node", 2, "kill")
+    await_unused_incarnation(2)
+    restore_copy(2)
+    reboot(2)
+    offset = len(log_of(2))
+    run("Cluster/node", 2, "start", "--no-wait")
+    after(2, offset, "this node will not vote until this is resolved")
+    for node in (1, 2):
+        run("Cluster/node", node, "stop")
+    offset = len(log_of(2))
+    for node in (2, 3):
+        run("Cluster/node", node, "start", "--no-wait", env={"WARREN_BINARY": OLD})
+    after(2, offset, "this data directory is a copy")
+    after(2, offset, "unavailable because there is no leader")
+    run("Cluster/up", env={"WARREN_BINARY": OLD})
+    assert ask("queues/%2F/q", 1)["messages"] == len(there["q"]) + 1
 
 
 def test_nodes_go_back_until_the_last_one_is_upgraded(older):

@@ -1,10 +1,14 @@
 """Finds, copies and restores the data directories of the local cluster's nodes."""
+import os
+import pathlib
 import re
 import shutil
+import struct
 import time
 
 from cluster_state import log_of
 from local_cluster import CLUSTER, run, wait_for
+from single import BINARY
 
 
 def data_path(node):
@@ -35,3 +39,42 @@ def restore_copy(node):
     """Replaces the data directory of a stopped node with its copy."""
     shutil.rmtree(directory(node))
     shutil.move(directory(node) + ".copy", directory(node))
+
+
+def take_snapshot(node):
+    """Copies a running node's directory as a volume snapshot would, for `restore_copy`: `stamp` keeps its inode."""
+    run("Cluster/node", node, "pause")
+    snapshot = pathlib.Path(shutil.copytree(directory(node), directory(node) + ".copy"))
+    (snapshot / "stamp").unlink()
+    os.link(data_path(node) / "stamp", snapshot / "stamp")
+    run("Cluster/node", node, "resume")
+
+
+def memory_path(path):
+    """The file on tmpfs in which a node remembers its log. Its name has the CRC32C of the data directory's path."""
+    checksum = 0xFFFFFFFF
+    for byte in bytes(path.resolve()):
+        checksum ^= byte
+        for _ in range(8):
+            checksum = checksum >> 1 ^ 0x82F63B78 * (checksum & 1)
+    return pathlib.Path(os.environ.get("RUNTIME_DIRECTORY", "/dev/shm")) / f"warren-{checksum ^ 0xFFFFFFFF:x}"
+
+
+def reboot(*nodes):
+    """Makes the next start of these stopped nodes one after a reboot."""
+    for node in nodes:
+        memory_path(data_path(node)).unlink()
+
+
+def work_for(node, seconds):
+    """Waits until the node has counted this many seconds of work in a majority."""
+    def own_count():
+        content = (data_path(node) / "counts").read_bytes()
+        return max(struct.unpack_from("<Q", content, slot + 29)[0] for slot in (0, 4096))
+
+    goal = own_count() + seconds
+    wait_for(lambda: own_count() >= goal, what=f"{seconds} more counts")
+
+
+def vouch(node):
+    return run(os.path.abspath(BINARY), "vouch", directory(node), "--yes", check=False)

@@ -55,7 +55,7 @@ JOBS_BY_SOURCE = {
         "*-work_queue* *-backlogs *-pausing *-retries *-scattered_reads *-large_transactions *-workers planted-*",
     "Sources/Machines/Raft/* Sources/Clustering/Replication/* Sources/Clustering/PeerLink/*":
         "*-leadership *-members *-minority *-recover *-many_queues *-transfers *-zone_* *-failover *-storm *-clocks "
-        "planted-*",
+        "*-reboots planted-*",
     "Sources/Clustering/LogStore/*": "*-disk_use *-backlogs planted-*",
     "Sources/Clustering/Discovery/*": "*-discovery",
     "Sources/Programs/Simulat* Tests/Tools/planted-*": "planted-*",
