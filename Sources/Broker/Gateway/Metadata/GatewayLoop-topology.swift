@@ -46,6 +46,7 @@ extension GatewayLoop {
         freshness.note(changes, in: node.topology)
         deadLetters.topologyChanged(changes)
         lease.topologyChanged(changes)
+        alarms.topologyChanged()
         for change in changes {
             switch change {
             case .virtualHostDeleted(let name):

@@ -105,11 +105,20 @@ package final class Alarms {
         combineAlarms()
     }
 
+    /// An alarm's reach depends on the cluster's size, which a starting node may learn after the alarm.
+    func topologyChanged() {
+        if gateway.isMainLoop && !active.isEmpty { applyAlarms() }
+    }
+
     private func combineAlarms() {
-        var alarmsByNode = peerResources.mapValues(\.alarms)
-        alarmsByNode[node.nodeID] = monitor.state.alarms
         node.setAlarmedNodes(alarmedNodes)
         if monitor.state.alarms.contains(.memory) { DeduplicationKeyLimiter.run(on: gateway) }
+        applyAlarms()
+    }
+
+    private func applyAlarms() {
+        var alarmsByNode = peerResources.mapValues(\.alarms)
+        alarmsByNode[node.nodeID] = monitor.state.alarms
         setActive(ClusterAlarms(alarmsByNode, on: node.nodeID, clusterSize: node.members.count))
     }
 
