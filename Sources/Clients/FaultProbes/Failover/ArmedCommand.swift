@@ -29,7 +29,7 @@ package final class ArmedCommand: Sendable {
             defer { armed.state.withLock { $0.hasExited = true } }
             // With SIGPIPE ignored, the command can undo its fault after the probe was killed.
             return try await ChildCommand.run(
-                ["sh", "-c", #"trap '' PIPE; exec "$@""#, "sh"] + arguments,
+                ["/bin/sh", "-c", #"trap '' PIPE; exec "$@""#, "sh"] + arguments,
                 input: .fileDescriptor(pipe.readEnd, closeAfterSpawningProcess: true)
             ) {
                 try await poll(seconds: 86_400) { armed.state.withLock { $0.input == nil } }
