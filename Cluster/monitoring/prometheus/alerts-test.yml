@@ -273,7 +273,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'warren_peer_awaited{job="warren", instance="a", peer="b", reason="no_witness"}', values: 1x3 stale}
-      - {series: 'warren_peer_awaited{job="warren", instance="a", peer="c"}', values: 0x5}
+      - {series: 'warren_peer_awaited{job="warren", instance="a", peer="c"}', values: 0+0x5}
     alert_rule_test:
       - alertname: WarrenNodeAwaitsPeer
         eval_time: 2m
