@@ -361,7 +361,10 @@ package final class StartHistoryExchange {
             shard.peers[peer]?.standing.apply(.historyMatched)
             return shard.epochs.recordReport(message, from: peer)
         }
-        let merged = message.suspectsReceiver ? nil : known.merged(with: peerHistories.startsWithEntries)
+        // A peer that has not heard of this directory's recovery yet still compares it with the writes from before.
+        let recoveredIn = epoch.initialMember(on: shard.directoryID)?.recovery?.range.number ?? 0
+        let isSuspected = message.suspectsReceiver && message.epoch.range.number >= recoveredIn
+        let merged = isSuspected ? nil : known.merged(with: peerHistories.startsWithEntries)
         if merged == nil { shard.trustEnforcer.report(.contradictedByPeer) }
         if shard.rollbacks.suspects(process) || known.startsWithEntries.merged(with: peerHistories) == nil {
             if merged != nil { shard.verifier.confirm(byRolledBack: peer) }
