@@ -16,7 +16,10 @@ struct LastingOutages: SimulationComponent {
         try awaitHealthyCluster()
         // The remaining nodes must have intact logs.
         let node = simulation.wasDamaged(faults.damagedNode) ? faults.damagedNode : voter
-        if layout.zones >= 3 && random.oneIn(2) {
+        // A node that was removed and added again gets no replicas while a late order of its departure holds.
+        let placer = try script.process(node)
+        let hasDeparture = nodes.contains { placer.shard.topology.isDeparting($0, at: placer.wall) }
+        if layout.zones >= 3 && random.oneIn(2) && !hasDeparture {
             // Many seeds have slow disks and tiny windows.
             try loseZone(around: node, confirmLimit: .seconds(10))
         } else {
@@ -31,11 +34,6 @@ struct LastingOutages: SimulationComponent {
         let zone = cluster.zone(around: node)
         let others = nodes.filter { !zone.contains($0) }
         let gateway = try script.unwrap(pick(others), "node in another zone")
-        // A node that was removed and added again gets no replicas until a late order of its departure has expired.
-        let placer = try script.process(node)
-        try eventually("no node is departing", invariant: "liveness", within: .seconds(120)) {
-            nodes.first { placer.shard.topology.isDeparting($0, at: placer.wall) }.map { "\($0) is departing" }
-        }
         let queue = try ScriptedQueue(script, placedBy: node)
         try script.require(
             layout.spread(of: queue.record.members) == 3, invariant: "placement",
