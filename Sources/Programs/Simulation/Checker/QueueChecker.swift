@@ -121,6 +121,10 @@ final class QueueChecker: SimulationComponent {
     func message(_ stamp: MessageStamp, in group: GroupID, getsDeadLetters: Bool) -> UInt64? {
         var number = stamp.message
         while number >= 1, number <= published.count, published[Int(number) - 1].stamp == stamp {
+            // Clients publish to a name, so a message that has waited in its gateway reaches the queue's successor.
+            if cluster.operatorChecks.isRedeclared(published[Int(number) - 1].group, as: group, in: topology) {
+                published[Int(number) - 1].group = group
+            }
             if published[Int(number) - 1].group == group || getsDeadLetters {
                 return published[Int(number) - 1].isWithdrawn ? nil : number
             }

@@ -27,6 +27,12 @@ struct OperatorChecks {
         simulation.fail(Self.uniqueIDs, "\(queue.group) was '\(earlier.name)', and is now '\(queue.name)'")
     }
 
+    /// Whether a deleted queue was declared again under its name.
+    func isRedeclared(_ old: GroupID, as new: GroupID, in topology: Topology) -> Bool {
+        guard let name = declaredQueues[old]?.name, topology.queue(group: old) == nil else { return false }
+        return declaredQueues[new]?.name == name
+    }
+
     /// A second recovery from the same copies reuses the range of IDs. The two clusters refuse each other's nodes.
     mutating func forgetQueues(from epoch: EpochRange) {
         declaredQueues = declaredQueues.filter { $0.key.rawValue < epoch.idFloor }

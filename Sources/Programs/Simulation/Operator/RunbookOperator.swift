@@ -179,7 +179,7 @@ final class RunbookOperator: SimulationComponent {
     private func moveDirectory(of node: NodeID) {
         simulation.crash(node, isPowerLoss: false)
         simulation.setVolume(of: node) { $0.origin = .copy }
-        guard wait("\(node) is verified on its copy", until: { simulation.volume(of: node).origin == .original }) else {
+        guard wait("\(node) is verified on its copy", until: { process(node)?.shard.trust.state == .trusted }) else {
             return
         }
         simulation.coverage.add(.movedDirectory)
