@@ -120,7 +120,7 @@ def test_a_wait_is_explained_everywhere_and_ends_when_the_operator_vouches(ten_m
     for command in (["check", "ready"], ["status"]):
         done = warren(*command, check=False)
         assert done.returncode == 1 and "node 1 must confirm" in " ".join((done.stdout + done.stderr).split())
-    assert "not voting before all nodes are back" in readiness(3)
+    assert "these nodes do not vote until all nodes are back" in readiness(3)
     metrics = http_request(None, f"http://127.0.0.1:{http_port(2)}/metrics")[1].decode()
     awaited = [line for line in metrics.splitlines() if line.startswith("warren_peer_awaited") and line.endswith(" 1")]
     assert len(awaited) == 1 and 'reason="no_witness"' in awaited[0]

@@ -43,7 +43,7 @@ extension NotReadyReason: CustomStringConvertible {
     package var description: String {
         let missing = [
             ("not connected to ", unlinked), ("no heartbeats from ", silent),
-            ("not voting before all nodes are back, see their readiness: ", waiting),
+            ("these nodes do not vote until all nodes are back: ", waiting),
         ].filter { !$0.1.isEmpty }
             .map { $0.0 + $0.1.joined(separator: ", ") }
         return reason + (missing.isEmpty ? "" : " (" + missing.joined(separator: "; ") + ")")
