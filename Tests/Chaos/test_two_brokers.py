@@ -42,8 +42,8 @@ while True:
 """
 # The examples that address no broker by default, or choose it by rules of their own.
 OTHER_COMMANDS = re.compile(
-    r"(server|config|is-standalone|store|recover|demo|local|chaos|bench|failover|measure|compare|storm|simulate"
-    r"|--\S+)\b")
+    r"(server|config|is-standalone|store|recover|vouch|demo|local|chaos|bench|failover|measure|compare|storm"
+    r"|simulate|--\S+)\b")
 READING_COMMANDS = re.compile(
     r"(status|top|check|diagnose|await-online-quorum-plus-one|trace|backup|cluster (status|join)|user test|\S+ export"
     r"|\S+ (list|list-topic|show|status)|connection (channels|consumers|protocols)|queue (why|peek|browse|failovers)"
