@@ -89,7 +89,11 @@ struct MajorityLoss: SimulationComponent {
             let lost = queue.holders.count {
                 topology.dataDirectories(of: $0).dropFirst().contains { $0.since >= queue.id }
             }
-            if 2 * lost >= queue.holders.count, cluster.leader(of: queue.group) == nil { abandon(queue.group) }
+            // A queue that has committed an entry since is only between two leaders.
+            let hasWorked = !(simulation.raftChecker.committed[queue.group] ?? []).isEmpty
+            if 2 * lost >= queue.holders.count, !hasWorked, cluster.leader(of: queue.group) == nil {
+                abandon(queue.group)
+            }
         }
         guard now < end else { return }
         scheduler.after(.milliseconds(500)) { abandonQueues(declaredAfter: last, until: end) }
@@ -127,6 +131,7 @@ struct MajorityLoss: SimulationComponent {
         guard !abandonedQueues.isEmpty, simulation.failure == nil else { return }
         if let process = cluster.leader(of: .topology).flatMap({ process($0) }) {
             for queue in abandonedQueues {
+                if queue.vhost == simulation.rounds.vhostName { simulation.rounds.restart() }
                 _ = process.propose(.deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id))
             }
         }

@@ -33,7 +33,7 @@ final class MetadataRounds: SimulationComponent {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    private var vhostName: String { "round-\(number)" }
+    var vhostName: String { "round-\(number)" }
 
     /// Requests the next change, unless the last one is still pending.
     func nextStep() {
