@@ -33,6 +33,17 @@ import Testing
         }
     }
 
+    @Test(arguments: [(0, true), (59, true), (-59, true), (61, false), (-61, false)])
+    func anOperatorsWordLapsesAfterAnHour(minutes: Int, isTrusted: Bool) throws {
+        try NextStartTests.withDisk { disk, _ in
+            var nextStart = NextStart()
+            nextStart.trustedAt = WallTime(milliseconds: 1_000 * 60_000)
+            try nextStart.write(to: disk)
+            let start = WallTime(milliseconds: UInt64(1_000 + minutes) * 60_000)
+            #expect(try NextStart(on: disk).isTrusted(at: start) == isTrusted)
+        }
+    }
+
     @Test func setAsideMovesOldFilesToSubdirectory() throws {
         try NextStartTests.withDisk { disk, path in
             let old = try NextStartTests.open(disk, from: 40)

@@ -10,15 +10,21 @@ package struct NextStart: Hashable, Sendable {
     /// Whether `warren recover --older-copy` of release 0.3.0 or earlier has ordered a forced recovery. The next start
     /// moves that order into the log.
     package var acceptsOlderCopy = false
-    /// Whether an operator has declared the data current, so that the next start needs no confirmation from a peer.
-    package var isTrusted = false
+    /// When an operator has declared the data current, so that the next start needs no confirmation from a peer.
+    package var trustedAt: WallTime?
 
     private static let fileName = "next-start"
     private static let sizeLimit = 4_096
+    private static let trustMilliseconds: UInt64 = 3_600_000
     /// The subdirectories that keep a node's outdated data are named with this prefix and a number.
     package static let asidePrefix = "set-aside-"
 
     package init() {}
+
+    /// An operator's word lapses, because a snapshot preserves it. The start may be on a machine with a slower clock.
+    package func isTrusted(at now: WallTime) -> Bool {
+        trustedAt.map { max($0, now).milliseconds - min($0, now).milliseconds < NextStart.trustMilliseconds } ?? false
+    }
 
     /// Reads the startup instructions from the file `next-start`. A missing file means that there are none.
     package init(on disk: FileDisk) throws(DiskFailure) {
@@ -35,7 +41,7 @@ package struct NextStart: Hashable, Sendable {
             case "set-aside" where words[1].hasPrefix(NextStart.asidePrefix) && !words[1].contains("/"):
                 setAside = words[1]
             case "accept": acceptsOlderCopy = words[1] == "older-copy"
-            case "trust": isTrusted = words[1] == "data"
+            case "trusted-at": trustedAt = UInt64(words[1]).map { WallTime(milliseconds: $0) }
             default: break
             }
         }
@@ -51,7 +57,7 @@ package struct NextStart: Hashable, Sendable {
         if let minimumIncarnation { lines.append("incarnation \(minimumIncarnation.rawValue)\n") }
         if let setAside { lines.append("set-aside \(setAside)\n") }
         if acceptsOlderCopy { lines.append("accept older-copy\n") }
-        if isTrusted { lines.append("trust data\n") }
+        if let trustedAt { lines.append("trusted-at \(trustedAt.milliseconds)\n") }
         try disk.replace(NextStart.fileName, with: lines.joined(), isDurable: true)
     }
 

@@ -101,12 +101,13 @@ package final class OpenedDirectory: Sendable {
                 logger.info("opening the data directory", metadata: OpenedDirectory.metadata(progress))
             }
             memory = OpenedDirectory.memoryFile(for: disk, recovered.directoryID, logger: logger)
-            let remembered = RememberedLog(recovered, after: memory?.log, isRecovered: nextStart.isTrusted)
+            let isTrusted = nextStart.isTrusted(at: startedAt)
+            let remembered = RememberedLog(recovered, after: memory?.log, isRecovered: isTrusted)
             memory?.log = remembered
             do throws(DiskFailure) { try NextStart().write(to: disk) } catch { throw .disk(error) }
             // The stamp of a directory that was just emptied describes its former contents.
             let origin = recovered.isFresh ? .original : (try? CopyDetectionStamp.origin(of: disk)) ?? .original
-            directory = DirectoryInfo(on: disk, origin: origin, memory: remembered, isTrusted: nextStart.isTrusted)
+            directory = DirectoryInfo(on: disk, origin: origin, memory: remembered, isTrusted: isTrusted)
             if origin == .copy { logger.notice("this data directory is a copy, which the other nodes must verify") }
             // Rewrite the file `stamp`, whose inode reveals a copied directory. On a full disk the old one stays valid.
             if origin == .original { try? CopyDetectionStamp.renew(on: disk) }

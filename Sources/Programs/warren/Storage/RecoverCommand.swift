@@ -101,7 +101,7 @@ struct RecoverCommand: DataDirectoryCommand {
         guard isAgreed || askForConfirmation() else { return try fail("nothing was written") }
         defer { restoreOwnership() }
         _ = try exitingOnFailure { () throws(LogStoreFailure) in try openForWriting() }
-        print("The node will use this data directory at its next start, without waiting for all other nodes")
+        print("If the node starts within an hour, it uses this data directory without waiting for all other nodes")
     }
 
     /// Gives files that root has written to the data directory's owner, because the node runs as that user.
@@ -183,7 +183,7 @@ struct RecoverCommand: DataDirectoryCommand {
         do throws(DiskFailure) {
             disk = try FileDisk(path: directory)
             order = try NextStart(on: disk)
-            (order.setAside, order.isTrusted) = (nil, true)
+            (order.setAside, order.trustedAt) = (nil, .now)
             try order.write(to: disk)
             try CopyDetectionStamp.renew(on: disk)
         } catch {
