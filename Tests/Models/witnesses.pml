@@ -20,8 +20,8 @@
    CATCHING_UP  until its logs have reached those reports, a trusted node gains no witness and keeps its mark
    MAJORITY     a node and its witnesses must be a majority
 
-   Warren has neither of the first two:
-   SINGLE    one trusted witness is enough, which is unsafe if two of five disks are restored
+   Other settings:
+   SINGLE    one trusted witness is enough, which Warren rejects: it is unsafe if two of five disks are restored
    TAGS      a count that is reached again after a restore differs from the first, which matters at a second restore
    RESTORES  how often a disk is restored
    DISKS     1: node 0 is restored at any moment. 2: nodes 0 and 1 of five are, in the sequence in `operator`
@@ -37,7 +37,7 @@
              7  Node 1 refuses the restored node 0, and stops. Node 0 restarts, and still does not vote.
              8  As 5, with a graceful stop of node 2 and a snapshot at once.
 
-   holds: -DRESTORES=1
+   holds: -DRESTORES=2
    holds: -DFIRST=1 -DROWS=4 -DW=4 -DRESTORES=0
    holds: -DFIRST=5 -DROWS=8
    holds: -DN=5 -DDISKS=2
@@ -72,7 +72,7 @@
 #define SINGLE 0
 #endif
 #ifndef TAGS
-#define TAGS 0
+#define TAGS 1
 #endif
 #ifndef QUEUE
 #define QUEUE 0

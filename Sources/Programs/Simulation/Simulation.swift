@@ -9,7 +9,7 @@ import Topology
 /// Everything happens on the calling thread, in an order that the seed decides.
 package final class Simulation {
     let options: SimulationOptions
-    let plan: FaultPlan
+    var plan: FaultPlan
     let scheduler: Scheduler
     private(set) var clocks: WallClocks!
     private(set) var network: VirtualNetwork!

@@ -47,7 +47,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "stream-not-delayed", "queue-marked-by-name",
         "auto-delete-kept-local", "declaration-forgotten",
         "unrelated-route-refused", "topic-waits-after-pause", "partition-hidden", "waiting-node-counted",
-        "announcement-kept", "stale-repeat-answered", "stale-memory-trusted", "old-count-trusted",
+        "announcement-kept", "stale-repeat-answered", "stale-memory-trusted", "old-count-trusted", "count-repeated",
         "stopped-node-witnesses", "minority-witnesses", "needed-node-spared", "rollback-forgotten", "stranger-leads",
     ]
 

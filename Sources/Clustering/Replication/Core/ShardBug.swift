@@ -27,6 +27,8 @@ package enum ShardBug: Sendable {
     case trustsAnyMemory
     /// A peer counts as a witness however old the count is that it has stored.
     case trustsOldCounts
+    /// A start continues with the counts that it has found.
+    case repeatsCounts
     /// A node that stops while a majority goes on remains a witness.
     case witnessesAfterStop
     /// Nodes that can only witness each other need not be a majority.

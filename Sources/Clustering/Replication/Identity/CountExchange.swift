@@ -5,6 +5,7 @@ import Topology
 
 protocol CountExchangeHost: ShardContext {
     var directoryID: StoreID { get }
+    var incarnation: Incarnation { get }
     var isMetadataCurrent: Bool { get }
     var startHistories: StartHistoryExchange { get }
     var rollbacks: RollbackDetector { get }
@@ -19,14 +20,12 @@ protocol CountExchangeHost: ShardContext {
 /// after a reboot; see <doc:Witnesses>. It runs on the main shard.
 package final class CountExchange {
     private static let interval = Interval.seconds(1)
-    /// A peer is a witness if it has stored one of this many last counts.
-    private static let window: UInt64 = 5
 
     private unowned let shard: any CountExchangeHost
     /// The counts in memory, which are ahead of the disk's until the next save. Nil until the driver starts.
     private var counts: StoredCounts?
-    /// The count that the start found. It does not change while the node waits; zero if it is unknown.
-    private var found: UInt64 = 0
+    /// The counts that the start found. They do not change while the node waits; nil if they say nothing.
+    private var found: StoredCounts?
     /// The result of this process's last successful save. Only its count is sent, so no peer is ever ahead of the disk.
     private var saved: StoredCounts?
     /// The peers' counts as found at the start, or as last submitted to the disk, whether or not that succeeded.
@@ -53,37 +52,40 @@ package final class CountExchange {
 
     func start(_ directory: DirectoryInfo) {
         counts = directory.counts ?? StoredCounts(directoryID: shard.directoryID)
-        (found, storedPeers) = (directory.counts?.own ?? 0, directory.counts?.peers ?? [:])
+        (found, storedPeers) = (directory.counts, directory.counts?.peers ?? [:])
         if shard.startHistories.hasStaleCount { skipWindow() }
         isCurrent = directory.memory == .current && directory.origin == .original
     }
 
     /// Ends the testimony of all peers that do not hear the next count, because the last one has stood still.
     private func skipWindow() {
-        found = 0
-        if counts?.own != 0 { counts?.own += Self.window }
+        found = nil
+        if counts?.own != 0 { counts?.advance(toAtLeast: firstCount, keepsWitnesses: false) }
     }
+
+    /// Each start counts in a range of its own, which follows from the clock. Otherwise a restored directory would
+    /// repeat a count that an absent peer has stored, and gain it as a witness.
+    private var firstCount: UInt64 { shard.planted(.repeatsCounts) ? 0 : UInt64(shard.incarnation.rawValue) << 20 }
 
     /// Counts on disk or from a peer show the feature level before the metadata has been replayed.
     private var isEnabled: Bool { counts?.own ?? 0 > 0 || !received.isEmpty || shard.topology.isEnabled(.witnesses) }
-
-    private static func isRecent(_ stored: UInt64, for count: UInt64) -> Bool {
-        stored > 0 && stored <= count && count - stored < window
-    }
 
     // MARK: Evidence for this start
 
     /// The connected peers that have stored one of the last counts before this start, and no later one.
     var witnesses: [NodeID] {
         received.filter { _, report in
-            let isRecent = Self.isRecent(report.stored, for: found)
+            let isRecent = found?.recent.contains(report.stored) ?? false
             return report.flags.contains(.mayWitness)
                 && (isRecent || shard.planted(.trustsOldCounts) && report.stored > 0)
         }.keys.sorted()
     }
 
     /// Whether a peer has stored a later count than this start found, which proves that the directory was restored.
-    var isBehindPeer: Bool { found > 0 && received.values.contains { $0.stored > found } }
+    var isBehindPeer: Bool {
+        guard let found, found.own > 0, !found.mayBeBehind else { return false }
+        return received.values.contains { $0.stored > found.own }
+    }
 
     /// Sets of peers in which, as one of them reports, each of this node's groups has a working majority.
     var majoritiesWithoutThisNode: [[NodeID]] { received.filter { !$1.majority.isEmpty }.map { [$0] + $1.majority } }
@@ -128,8 +130,9 @@ package final class CountExchange {
             guard shard.peers[peer]?.featureLevel ?? .first >= ClusterFeature.witnesses.level else { continue }
             // A directory that may be an old copy must not gain a witness, but it keeps those that it has.
             let own = shard.trust.state == .trusted ? saved?.own ?? 0 : 0
+            let isWitness = saved?.recent.contains(received[peer]?.stored ?? 0) ?? false
             let report = CountReport(
-                flags: flags, count: isCurrent || Self.isRecent(received[peer]?.stored ?? 0, for: own) ? own : 0,
+                flags: flags, count: isCurrent || isWitness ? own : 0,
                 stored: count(of: peer, in: storedPeers), majority: sufficientNodes(without: peer))
             guard sent.updateValue(report, forKey: peer) != report else { continue }
             shard.peers.outboxes[peer]?.outbox.append(.counts, group: .topology) { report.encode(into: &$0) }
@@ -168,9 +171,9 @@ package final class CountExchange {
         // Counting begins once the node can gain witnesses. They can be ahead of a restored directory.
         let least = isCurrent ? received.values.reduce(1) { max($0, $1.stored) } : 0
         if own < least {
-            counts?.own = least
+            counts?.advance(toAtLeast: max(firstCount, least + 1))
         } else if own == saved?.own, nextCount <= shard.now, isWorking(at: own) {
-            counts?.own += 1
+            counts?.advance(toAtLeast: firstCount)
             (countedAt, nextCount) = (shard.now, max(nextCount + Self.interval, shard.now + Self.interval * 9 / 10))
         }
     }
@@ -196,9 +199,10 @@ package final class CountExchange {
         guard let saved else { return false }
         return shard.peerNodes.filter { shard.reaches($0) && shard.peers.hasAdmitted($0) }.allSatisfy { peer in
             guard let report = received[peer] else { return false }
+            let stored = count(of: peer, in: saved.peers)
             return !isTrusted(peer) || report.flags.contains(.cannotSave)
-                || Self.isRecent(report.stored, for: saved.own)
-                    && Self.isRecent(count(of: peer, in: saved.peers), for: report.count)
+                || saved.recent.contains(report.stored) && stored > 0
+                    && (stored..<stored + UInt64(StoredCounts.window)).contains(report.count)
         }
     }
 

@@ -1,17 +1,20 @@
 import LogStore
 package import Primitives
 
-/// The file `counts`: how many seconds this node has worked, and the last such count that it has heard from each peer.
+/// The file `counts`: the numbers of this node's last seconds of work, and the last such count of each peer.
 ///
 /// It is overwritten in place, so that a full disk does not stop it. Saves alternate between two slots of 4,096 bytes,
 /// and the valid one with the higher sequence number applies. A slot is little-endian: the u32 CRC32C of the rest, u8
-/// version 1, the directory ID, u64 sequence number, u64 count, u8 number of peers, and for each peer its u16 node,
-/// directory ID and u64 count.
+/// version 1, the directory ID, u64 sequence number, u8 number of counts, each u64 count, u8 number of peers, and for
+/// each peer its u16 node, directory ID and u64 count.
 package struct StoredCounts: Hashable, Sendable {
     package struct Peer: Hashable, Sendable {
         package let directoryID: StoreID
         package let count: UInt64
     }
+
+    /// A peer is a witness if it has stored one of this many last counts.
+    static let window = 5
 
     private static let fileName = "counts"
     private static let slotSize = 4_096
@@ -19,11 +22,20 @@ package struct StoredCounts: Hashable, Sendable {
 
     let directoryID: StoreID
     package var sequence: UInt64 = 0
-    /// Zero if the node has not counted yet, or if the file is damaged.
-    package var own: UInt64 = 0
+    /// The last counts, in ascending order. Empty if the node has not counted yet, or if the file is damaged.
+    package private(set) var recent: [UInt64] = []
+    /// Whether a slot was found damaged, so that a later count may have been sent.
+    package private(set) var mayBeBehind = false
     package internal(set) var peers: [NodeID: Peer] = [:]
 
     package init(directoryID: StoreID) { self.directoryID = directoryID }
+
+    package var own: UInt64 { recent.last ?? 0 }
+
+    /// - Parameter keepsWitnesses: whether the earlier counts stay recent.
+    package mutating func advance(toAtLeast least: UInt64, keepsWitnesses: Bool = true) {
+        recent = recent.suffix(keepsWitnesses ? Self.window - 1 : 0) + [max(own + 1, least)]
+    }
 
     /// Reads the file. Returns nil if the directory has never saved counts.
     package init?(on disk: some Disk, of directoryID: StoreID) {
@@ -42,8 +54,9 @@ package struct StoredCounts: Hashable, Sendable {
         // The file stays when a directory's contents are set aside.
         guard newest != nil || slots.count < 2 else { return nil }
         self = newest ?? StoredCounts(directoryID: directoryID)
-        // A damaged slot may have held the next count. A peer that has heard it would take this for a rollback.
-        if slots.count < 2 && own > 0 { own += 1 }
+        // A damaged slot may have held the next count.
+        mayBeBehind = slots.count < 2
+        if mayBeBehind && own > 0 { advance(toAtLeast: 0) }
     }
 
     private init(decoding slot: Bytes) throws(DecodingFailure) {
@@ -53,7 +66,8 @@ package struct StoredCounts: Hashable, Sendable {
                 try reader.read(UInt8.self) == Self.version
             else { throw .invalid("counts") }
             var counts = StoredCounts(directoryID: try reader.readStore())
-            (counts.sequence, counts.own) = (try reader.read(), try reader.read())
+            counts.sequence = try reader.read()
+            for _ in 0..<(try reader.read(UInt8.self)) { counts.recent.append(try reader.read()) }
             for _ in 0..<(try reader.read(UInt8.self)) {
                 let node = NodeID(try reader.read())
                 counts.peers[node] = Peer(directoryID: try reader.readStore(), count: try reader.read())
@@ -68,7 +82,8 @@ package struct StoredCounts: Hashable, Sendable {
         writer.write(Self.version)
         writer.write(store: directoryID)
         writer.write(sequence)
-        writer.write(own)
+        writer.write(UInt8(recent.count))
+        for count in recent { writer.write(count) }
         writer.write(UInt8(peers.count))
         for (node, peer) in peers.sorted(by: { $0.key < $1.key }) {
             writer.write(node.rawValue)

@@ -44,7 +44,8 @@ extension PlantedBug {
         case .buriedEarly, .refusedLetterSettled: "no loss"
         case .deletionNotSealed: "conditional deletions"
         case .leaseNotSealed: "queues in use stay"
-        case .staleMemoryTrusted, .oldCountTrusted, .stoppedNodeWitnesses, .minorityWitnesses, .neededNodeSpared,
+        case .staleMemoryTrusted, .oldCountTrusted, .countRepeated, .stoppedNodeWitnesses, .minorityWitnesses,
+            .neededNodeSpared,
             .rollbackForgotten:
             RestoreScenarios.invariant
         case .strangerLeads: "election"

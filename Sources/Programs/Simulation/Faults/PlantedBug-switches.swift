@@ -61,6 +61,7 @@ extension PlantedBug {
         case .historiesMerged: .mergesHistories
         case .staleMemoryTrusted: .trustsAnyMemory
         case .oldCountTrusted: .trustsOldCounts
+        case .countRepeated: .repeatsCounts
         case .stoppedNodeWitnesses: .witnessesAfterStop
         case .minorityWitnesses: .trustsMinorities
         case .neededNodeSpared: .sparesNeededNodes

@@ -300,6 +300,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case staleMemoryTrusted = "stale-memory-trusted"
     /// A peer is a witness however long it has been away.
     case oldCountTrusted = "old-count-trusted"
+    /// A restored node repeats the counts that an absent peer has stored.
+    case countRepeated = "count-repeated"
     /// A node that has stopped gracefully, while a majority went on, is a witness.
     case stoppedNodeWitnesses = "stopped-node-witnesses"
     /// A minority of restored nodes can witness each other.

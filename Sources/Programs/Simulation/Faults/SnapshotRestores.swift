@@ -64,10 +64,11 @@ struct SnapshotRestores: SimulationComponent {
     /// Whether the guarantee excepts the snapshot: it is from the node's last second of contact with some peer, or from
     /// its next five seconds of work. A running peer may be about to store one more count.
     private func isException(_ snapshot: Volume, of node: NodeID) -> Bool {
-        guard let own = counts(on: snapshot)?.own else { return true }
+        guard let recent = counts(on: snapshot)?.recent else { return true }
         return nodes.contains { peer in
             let stored = counts(on: simulation.volume(of: peer))?.peers[node]?.count ?? 0
-            return peer != node && (process(peer) != nil || stored > 0) && stored <= own && own < stored + 7
+            let isRunning = process(peer) != nil
+            return peer != node && (recent.contains(stored) || isRunning && stored < recent.last ?? 0)
         }
     }
 

@@ -96,6 +96,7 @@ struct RestoreScenarios: SimulationComponent {
         try requireWait(of: two, .noWitness, for: [one])
         try awaitReady()
         try forgetProvedRollback()
+        try restoreTwice()
         // Nothing was restored, which only the operator can know.
         try stop([three])
         try queue.publish(5, through: one)
@@ -118,6 +119,23 @@ struct RestoreScenarios: SimulationComponent {
         powerOff([one, two])
         try requireWait(of: two, .outdated, for: [one])
         try vouch(for: two, expecting: .rollbackProved)
+        try awaitReady()
+    }
+
+    /// A harmless restore takes back the seconds that node 3 has witnessed, and node 2 works as many again.
+    private func restoreTwice() throws {
+        simulation.plan.load.clientsRest = true
+        defer { simulation.plan.load.clientsRest = false }
+        script.kill(one)
+        try script.sleep(.seconds(2))
+        let snapshot = simulation.volume(of: two).snapshot(&random)
+        try script.sleep(Self.longAbsence)
+        powerOff([two, three])
+        directories.restore(snapshot, on: two)
+        try serve([one, two])
+        try script.sleep(Self.longAbsence + .seconds(1))
+        try restore(try takeSnapshotAndPublish(of: two), reboots: true)
+        try requireWait(of: two, .noWitness, for: [one])
         try awaitReady()
     }
 

@@ -190,7 +190,8 @@ extension PlantedBug {
         case .leaderGuessed: .cutOffMember
         case .closeConfirmedEarly: .closedChannels
         case .termReused: .forgottenCandidacy
-        case .staleMemoryTrusted, .oldCountTrusted, .stoppedNodeWitnesses, .rollbackForgotten: .restoredDisk
+        case .staleMemoryTrusted, .oldCountTrusted, .countRepeated, .stoppedNodeWitnesses, .rollbackForgotten:
+            .restoredDisk
         case .minorityWitnesses, .neededNodeSpared: .restoredMinority
         case .strangerLeads: .formerVoter
         case .allLettersRecalled, .floorNotSent, .floorPassesBlocked: .blockedLetters

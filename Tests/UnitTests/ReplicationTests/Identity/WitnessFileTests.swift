@@ -51,13 +51,15 @@ import Testing
             #expect(StoredCounts(on: disk, of: directoryID) == nil)
             var counts = StoredCounts(directoryID: directoryID)
             for count in UInt64(1)...4 {
-                (counts.sequence, counts.own) = (count, count)
+                counts.sequence = count
+                counts.advance(toAtLeast: 0)
                 try counts.write(to: disk)
                 #expect(StoredCounts(on: disk, of: directoryID) == counts)
             }
             #expect(StoredCounts(on: disk, of: StoreID(high: 3, low: 4)) == nil)
             #expect(try disk.overwrite("counts", at: offset + 30, with: Bytes("damage")))
             #expect(StoredCounts(on: disk, of: directoryID)?.own == (offset == 0 ? 4 : 5))
+            #expect(StoredCounts(on: disk, of: directoryID)?.mayBeBehind == true)
             // Without any valid slot, the directory still needs a witness, and can have none.
             #expect(try disk.overwrite("counts", at: 4_096 - offset + 30, with: Bytes("damage")))
             #expect(StoredCounts(on: disk, of: directoryID)?.own == 0)
