@@ -39,7 +39,8 @@ JOBS_BY_SOURCE = {
         "*-debian_package *-packaging *-pods *-chart* *-rabbitmq_commands",
     "Sources/Programs/warren/Serving/* Sources/Server/Settings/*":
         "*_settings *-configuration_faults *-misspelt_keys *-operators *-starting_anew",
-    "Sources/Server/Management/* Cluster/monitoring/*": "*monitoring *_routes *_listings *_management *-incidents",
+    "Sources/Server/Management/* Cluster/monitoring/*":
+        "*monitoring *_routes *_listings *_management *-incidents *-manual_haproxy",
     "Sources/Broker/Authentication/* Sources/Base/Networking/*":
         "*-ldap *-oauth2 *backend* *_login *-outgoing_* *-trust_store",
     "Sources/Broker/Links/*": "*-shovel* *-federation *-link_*",
