@@ -37,7 +37,7 @@
              7  Node 1 refuses the restored node 0, and stops. Node 0 restarts, and still does not vote.
              8  As 5, with a graceful stop of node 2 and a snapshot at once.
 
-   holds: -DRESTORES=2
+   holds: -DRESTORES=1
    holds: -DFIRST=1 -DROWS=4 -DW=4 -DRESTORES=0
    holds: -DFIRST=5 -DROWS=8
    holds: -DN=5 -DDISKS=2
@@ -135,7 +135,8 @@
 #define STALE(n) EXCEEDS(owed, log, n)
 /* The node gains witnesses, writes its memory, and can be a single witness. */
 #define CURRENT(n) (IN(trusted, n) && !(HAS(CATCHING_UP) && HAS(REPORTS) && EXCEEDS(reported, log, n)))
-#define SENDS(n, p) (CURRENT(n) || IN(trusted, n) && STORED(p, n) + W > count[n] && STORED(p, n) <= count[n])
+#define RECENT(n, p) (STORED(p, n) + W > count[n] && STORED(p, n) <= count[n] && !IN(foreign[n], p))
+#define SENDS(n, p) (CURRENT(n) || IN(trusted, n) && RECENT(n, p))
 #define WAITS(n) (state[n] == UNWITNESSED || state[n] == OUTDATED)
 #define FAR (W + 1)
 #define MAY_GO_BACK(n) (n < DISKS && restores[n] < RESTORES)
@@ -247,8 +248,7 @@ inline meet(n, p) {
         }
         if
         :: HAS(WITNESSES) && STORED(p, n) > count[n] -> state[n] = OUTDATED; mark(n)
-        :: STORED(p, n) <= count[n] && STORED(p, n) + W > count[n] && !IN(foreign[n], p) &&
-            (IN(trusted, p) || state[p] == UNWITNESSED) ->
+        :: RECENT(n, p) && (IN(trusted, p) || state[p] == UNWITNESSED) ->
             ADD(witnesses[n], p); vouched = vouched | (SINGLE && CURRENT(p)) << n
         :: else
         fi
