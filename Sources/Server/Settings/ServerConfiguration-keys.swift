@@ -19,6 +19,12 @@ extension ServerConfiguration {
 
     static let nonListKeys = parserTables.flatMap { Array($0.keys) }.sorted()
 
+    private static let leaderLocator: Parser = { configuration, value in
+        guard TopologyArguments.leaderLocators.contains(value) else { return "client-local or balanced" }
+        configuration.broker.queueDefaults.balancesLeaders = value != "client-local"
+        return nil
+    }
+
     static func parser(_ key: String) -> Parser? {
         for table in parserTables {
             if let parser = table[key] { return parser }
@@ -167,6 +173,8 @@ extension ServerConfiguration {
             configuration.broker.queueDefaults.type = type
             return nil
         },
+        "queue_leader_locator": leaderLocator,
+        "queue_master_locator": leaderLocator,
         "event_loops": number(\.broker.eventLoops, 1...GatewayID.limit),
         "adaptive_batching": { configuration, value in
             guard let isOn = flag(value) else { return "true or false" }
