@@ -8,7 +8,8 @@ import Topology
 // The leader suspends, resumes and closes the sessions of other nodes as those nodes fail and return.
 //
 // The state machine lets a standby or exclusive consumer replace suspended ones. A suspected node may only be paused
-// while its clients still work, so the leader prevents such a takeover until `Takeover.delay` has passed.
+// while its clients still work, so the leader prevents such a takeover until `Takeover.delay` has passed. From then on,
+// other consumers may also take the messages that the node's consumers hold.
 extension HostedQueue {
     func peerChanged(_ peer: NodeID, _ change: PeerChange) {
         guard replica.isServing else {
@@ -56,9 +57,8 @@ extension HostedQueue {
         let isOverdue =
             !replica.hasUnapplied && machine.suspendedNodes.contains(gateway)
             && host.downSince(gateway).map { host.now - $0 >= Takeover.delay } ?? true
-        if leadership.takeovers[gateway] == nil, !consumers.isEmpty || mayBeOpeningSession(gateway), !isOverdue,
-            !host.hasEnded(gateway)
-        {
+        let mayHoldMessages = !consumers.isEmpty || replica.hasUnapplied || machine.hasReclaimableMessages(on: gateway)
+        if leadership.takeovers[gateway] == nil, mayHoldMessages, !isOverdue, !host.hasEnded(gateway) {
             let time = host.now + Takeover.delay
             leadership.takeovers[gateway] = time
             service.timers.sessions.insert((replica.group, gateway), at: time)
@@ -69,12 +69,21 @@ extension HostedQueue {
             (leadership.proposedRules ?? machine.rules).singleActiveConsumer
             || consumers.contains { $0.options.exclusive }
         if !hasSoleConsumer || leadership.takeovers[gateway] == nil { proposeSuspension(of: gateway) }
+        if isOverdue && leadership.takeovers[gateway] == nil { proposeReclaim(from: gateway) }
         service.timers.sessions.insert((replica.group, gateway), at: host.now + disconnectedTimeout(of: gateway))
     }
 
     private func proposeSuspension(of gateway: NodeID) {
         // Propose it even if the sessions look suspended, because an unapplied `gatewayUp` may resume them.
         if replica.hasUnapplied || !machine.suspendedNodes.contains(gateway) { propose { $0.gatewayDown(gateway) } }
+    }
+
+    private func proposeReclaim(from gateway: NodeID) {
+        guard service.configuration.reclaimsMessages, configuredTimeout == nil,
+            QueueBehaviour(max(machine.version, leadership?.proposedVersion ?? 0)).recordsReclaims,
+            replica.hasUnappliedEntries || machine.hasReclaimableMessages(on: gateway)
+        else { return }
+        propose { $0.gatewayOverdue(gateway) }
     }
 
     /// Suspends or closes a node's sessions if that is due. If the node has returned and failed again since this timer
@@ -89,6 +98,7 @@ extension HostedQueue {
             if !leadership.port.isAttached(to: gateway) {
                 leadership.port.peerLinkReset(gateway)
                 proposeSuspension(of: gateway)
+                proposeReclaim(from: gateway)
             }
         }
         if isExpired { propose { $0.gatewayExpired(gateway) } }
@@ -114,14 +124,16 @@ extension HostedQueue {
         mayBeOpeningSession(gateway) || machine.gatewayNodes.contains { $0.node == gateway }
     }
 
-    /// How long the consumers on an unreachable node keep their unsettled messages.
+    /// How long the sessions of an unreachable node stay open.
     private func disconnectedTimeout(of gateway: NodeID) -> Interval {
-        if host.hasEnded(gateway) { return .zero }
+        host.hasEnded(gateway) ? .zero : configuredTimeout ?? service.configuration.sessionExpiry
+    }
+
+    private var configuredTimeout: Interval? {
         guard let record,
-            case .int(let timeoutMilliseconds)? = host.topology.effectiveArguments(of: record)[
-                "consumer-disconnected-timeout"]
-        else { return service.configuration.sessionExpiry }
-        return .milliseconds(UInt64(clamping: min(timeoutMilliseconds, 1 << 40)))
+            case .int(let milliseconds)? = host.topology.effectiveArguments(of: record)["consumer-disconnected-timeout"]
+        else { return nil }
+        return .milliseconds(UInt64(clamping: min(milliseconds, 1 << 40)))
     }
 }
 

@@ -198,7 +198,10 @@ extension ServerConfiguration {
             return nil
         },
         "cluster.self_healing.concurrency": number(\.shard.healing.concurrency, 1...1_024),
-        "consumer_disconnected_timeout": milliseconds(\.shard.sessionExpiry, from: 1),
+        "consumer_disconnected_timeout": { configuration, value in
+            configuration.shard.reclaimsMessages = false
+            return milliseconds(\.shard.sessionExpiry, from: 1)(&configuration, value)
+        },
         "scrub_interval": milliseconds(\.storage.scrub.interval, from: 0),
         "scrub_rate": { configuration, value in
             guard case .absolute(let bytes) = ResourceLimit.absolute(value), 1 << 16...1 << 40 ~= bytes else {

@@ -53,7 +53,8 @@ JOBS_BY_SOURCE = {
     "Sources/*/Stream*": "*stream*",
     "Sources/Formats/Messages/*": "*-message_* *-large_messages",
     "Sources/Machines/Queue* Sources/Machines/QuorumQueue/* Sources/Clustering/QueueHost/*":
-        "*-work_queue* *-backlogs *-pausing *-retries *-scattered_reads *-large_transactions *-workers planted-*",
+        "*-work_queue* *-backlogs *-pausing *-retries *-scattered_reads *-large_transactions *-workers planted-* "
+        "*-held_jobs",
     "Sources/Machines/Raft/* Sources/Clustering/Replication/* Sources/Clustering/PeerLink/*":
         "*-leadership *-members *-minority *-recover *-many_queues *-transfers *-zone_* *-failover *-storm *-clocks "
         "*-reboots planted-*",

@@ -101,7 +101,9 @@ struct Format: CustomStringConvertible {
 
     private static func isNew(_ command: Command) -> Bool {
         switch command {
-        case .markIdle, .readNextNumber, .closeGaps, .forgetGaps, .stageSettlements, .commit, .setClockLead: true
+        case .markIdle, .readNextNumber, .closeGaps, .forgetGaps, .stageSettlements, .commit, .setClockLead,
+            .gatewayOverdue:
+            true
         case .blocked(_, let deadLetters): deadLetters.hasFullSession
         case .enqueue(let run): run.options.isStaged
         case .seal(let conditions): conditions.contains(.ignoringUnroutable)
