@@ -95,6 +95,7 @@ package final class GatewayLoop {
         switch event {
         case .tick(let now): tick(now: now)
         case .leaderChanged(let group, let leader, let term): queues.leaderChanged(group, node: leader, term: term)
+        case .votedFor(let candidate, let group, let term): queues.follow(candidate: candidate, of: group, in: term)
         case .leaderMessage(.stream(let answer), _, let sender, _): streams.receive(answer, from: sender)
         case .leaderMessage(let message, let group, let sender, _): queues.receive(message, group: group, from: sender)
         case .topologyApplied(let applied):
@@ -108,7 +109,9 @@ package final class GatewayLoop {
             if isMainLoop && peer != node.nodeID { alarms.reportResources(to: peer) }
         case .nodeDown(let node):
             if messaging.unreachableSince[node] == nil { messaging.unreachableSince[node] = now }
+            queues.nodeDown(node)
             peerLinkReset(node)
+        case .nodeLate(let node, let isLate): queues.set(node, isLate: isLate)
         case .peerLinkReset(let node): peerLinkReset(node)
         case .peerLinkDrained: peerLinkDrained()
         case .logSpaceChanged(let space): alarms.observe(logSpace: space)

@@ -133,14 +133,14 @@ extension PeerLinks: PeerConnectionOwner {
         let verdicts = heartbeats.takeVerdicts()
         if verdicts.isEmpty { return }
         for verdict in verdicts {
-            logger.log(level: verdict.isFault ? .warning : .info, "\(verdict.message(naming: name(of:)))")
+            logger.log(level: verdict.logLevel, "\(verdict.message(naming: name(of:)))")
         }
         delegate?.livenessChanged(verdicts)
         for verdict in verdicts {
             switch verdict {
             case .up(let node, let incarnation): nodeIsUp(node, incarnation)
             case .suspected(let node, _): closeIfStillSilent(of: node)
-            case .stalled: break
+            case .late, .stalled: break
             }
         }
     }

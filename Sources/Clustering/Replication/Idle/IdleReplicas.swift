@@ -121,7 +121,7 @@ package final class IdleReplicas {
 
     private func canBecomeIdle(_ replica: Replica) -> Bool {
         guard !replica.workFlags.isActive, !replica.workFlags.isQueued, replica.group != .topology,
-            let machine = replica.machine, !machine.hasClients, !machine.isUrgent, machine.nextTimeout == nil,
+            let machine = replica.machine, !machine.hasWorkInProgress, !machine.isUrgent, machine.nextTimeout == nil,
             !replica.hasPending, replica.applied == replica.raft.commit, replica.reads.isEmpty,
             !replica.reception.isActive, replica.damaged.isEmpty, !replica.election.isExpedited
         else { return false }

@@ -213,6 +213,8 @@ struct Election {
     var attempts = 0
     /// Whether a client or another member is waiting for this replica's campaign.
     var isExpedited = false
+    /// Until when this replica would campaign regardless of its rank, because an earlier candidate's log is shorter.
+    var skipsTurnUntil = Instant.zero
     /// When this replica last campaigned or voted; nil once it knows the leader.
     var roundBegan: Instant?
 }
