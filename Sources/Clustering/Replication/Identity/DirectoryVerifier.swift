@@ -220,7 +220,7 @@ package final class DirectoryVerifier {
 
     /// Whether a replica without a leader is behind the log that a peer has reported.
     private func lags(_ peer: NodeID) -> Bool {
-        shard.idle.inUse.contains {
+        shard.allReplicas.contains {
             $0.knownLeader == nil && logEnds.isAhead(peer, of: LogEnd(of: $0), $0.group, in: shard)
         }
     }
