@@ -27,9 +27,9 @@ def worker(node, queue):
     return Consumer(channel, queue)
 
 
-def busy_worker(queue, properties=PERSISTENT):
+def busy_worker(queue):
     holder = worker(FROZEN, queue)
-    confirming(connect(1)).basic_publish("", queue, b"job", properties)
+    confirming(connect(1)).basic_publish("", queue, b"job", PERSISTENT)
     holder.wait(1)
     return holder
 
@@ -74,19 +74,20 @@ def test_a_transaction_with_a_late_acknowledgement_stores_nothing(queue, leader)
     observer.queue_delete(results)
 
 
-def test_jobs_stay_in_a_group_under_a_chosen_timeout_or_without_another_worker(queue):
+def test_jobs_stay_if_no_other_worker_may_take_them(queue):
     channel = connect(1).channel()
-    names = [f"{queue}-{kind}" for kind in ("grouped", "chosen", "alone")]
-    for name, arguments in zip(
-            names, [{"x-group-by": "routing-key"}, {"x-consumer-disconnected-timeout": 60000}, {}], strict=True):
+    kinds = {"grouped": {"x-group-by": "routing-key"}, "chosen": {"x-consumer-disconnected-timeout": 60000},
+             "expired": {"x-message-ttl": 3000}, "alone": {}}
+    names = [f"{queue}-{kind}" for kind in kinds]
+    for name, arguments in zip(names, kinds.values(), strict=True):
         channel.queue_declare(name, durable=True, arguments=arguments)
     holders = [busy_worker(name) for name in names]
-    others = [worker(2, name) for name in names[:2]]
+    others = [worker(2, name) for name in names[:-1]]
     busy_worker(queue)
     control = worker(2, queue)
     with frozen_node():
         control.wait(1, seconds=30)
-        assert [other.rest(1) for other in others] == [[], []]
+        assert [other.rest(1) for other in others] == [[], [], []]
     for holder, name in zip(holders, names, strict=True):
         holder.channel.tx_select()
         holder.ack(holder.messages[0])

@@ -69,13 +69,20 @@ extension HostedQueue {
             (leadership.proposedRules ?? machine.rules).singleActiveConsumer
             || consumers.contains { $0.options.exclusive }
         if !hasSoleConsumer || leadership.takeovers[gateway] == nil { proposeSuspension(of: gateway) }
-        if isOverdue && leadership.takeovers[gateway] == nil { proposeReclaim(from: gateway) }
+        if isOverdue, let since = silentSince(gateway) {
+            service.timers.sessions.insert((replica.group, gateway), at: since + Takeover.delay)
+        }
         service.timers.sessions.insert((replica.group, gateway), at: host.now + disconnectedTimeout(of: gateway))
     }
 
     private func proposeSuspension(of gateway: NodeID) {
         // Propose it even if the sessions look suspended, because an unapplied `gatewayUp` may resume them.
         if replica.hasUnapplied || !machine.suspendedNodes.contains(gateway) { propose { $0.gatewayDown(gateway) } }
+    }
+
+    /// If this process has never heard from the node, it counts from the election: it may have failed only just before.
+    private func silentSince(_ gateway: NodeID) -> Instant? {
+        host.downSince(gateway).map { $0 == .zero ? replica.leaderSince ?? $0 : $0 }
     }
 
     private func proposeReclaim(from gateway: NodeID) {
@@ -90,16 +97,19 @@ extension HostedQueue {
     /// was set, a later timer handles that failure.
     func sessionTimerFired(of gateway: NodeID) {
         guard replica.isServing, let leadership else { return }
-        // If this process has never heard from the node, count from the election: it may have failed only just before.
-        let since = host.downSince(gateway).map { $0 == .zero ? replica.leaderSince ?? $0 : $0 }
+        let since = silentSince(gateway)
         let isExpired = since.map { host.now - $0 >= disconnectedTimeout(of: gateway) } ?? false
         if let time = leadership.takeovers[gateway], time <= host.now || isExpired {
             leadership.takeovers[gateway] = nil
             if !leadership.port.isAttached(to: gateway) {
                 leadership.port.peerLinkReset(gateway)
                 proposeSuspension(of: gateway)
-                proposeReclaim(from: gateway)
             }
+        }
+        if leadership.takeovers[gateway] == nil, !isExpired, !leadership.port.isAttached(to: gateway),
+            since.map({ host.now - $0 >= Takeover.delay }) ?? false
+        {
+            proposeReclaim(from: gateway)
         }
         if isExpired { propose { $0.gatewayExpired(gateway) } }
     }

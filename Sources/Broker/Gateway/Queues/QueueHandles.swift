@@ -39,6 +39,11 @@ package final class QueueHandles {
         if let member, node.isUp(member) { handle.client.redirect(to: member) }
     }
 
+    /// Whether the handle is attached to a leader that is not late.
+    func isInContact(_ handle: QueueHandle) -> Bool {
+        handle.client.isAttached && handle.client.leader.map(lateNodes.contains) == false
+    }
+
     /// Asks for an election if a client waits for a leader that is unknown, down or late. Other queues are paced.
     @inline(__always)
     func expediteElectionIfNeeded(of handle: QueueHandle) {

@@ -1,6 +1,5 @@
 import Logging
 import Messages
-import NodeTypes
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -261,10 +260,11 @@ final class QueueSession: QueueSessionDelegate {
         commits.whenDone(done)
     }
 
-    /// Whether the queue may have reclaimed deliveries without this node knowing yet, as just after a pause.
+    /// Whether the queue may reclaim deliveries without this node knowing yet, as in a partition or just after a pause.
     var mayHaveMissedReclaim: Bool {
-        let node = channel.gateway.node
-        return node.instant - heardAt > Takeover.delay / 2 && node.topology.isEnabled(.reclaimedMessages)
+        let gateway = channel.gateway
+        return (!gateway.queues.isInContact(handle) || gateway.wasStalled(since: heardAt))
+            && gateway.node.topology.isEnabled(.reclaimedMessages)
     }
 
     /// Makes `whenCommitted` wait until this node knows of all reclaimed deliveries.

@@ -57,11 +57,15 @@ package final class LateLeaders {
         giveUp(request)
     }
 
-    func receive(electionRequest content: Bytes, group: GroupID) throws(DecodingFailure) {
-        let leader = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
+    package static func decode(_ content: Bytes) throws(DecodingFailure) -> NodeID {
+        try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             return NodeID(try reader.read())
         }
+    }
+
+    func receive(electionRequest content: Bytes, group: GroupID) throws(DecodingFailure) {
+        let leader = try Self.decode(content)
         let request = Request(group: group, leader: leader, at: shard.now)
         guard lateSince[leader] == nil else { return giveUp(request) }
         if early.count == Self.queueLimit * Self.burstLimit { early.removeFirst() }

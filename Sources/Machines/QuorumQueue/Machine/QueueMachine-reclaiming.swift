@@ -16,19 +16,21 @@ extension QueueMachine {
         session.consumers.contains { !reclaimableRuns(of: Int($0.slot)).isEmpty }
     }
 
-    /// A message group must never be worked on twice at once. Links and dead letters have takeovers of their own.
+    /// A message group must never be worked on twice at once, and an expired message would reach nobody. Links and dead
+    /// letters have takeovers of their own.
     private func reclaimableRuns(of slot: Int) -> [UnsettledRun] {
         let options = consumers[slot].options
         guard options.link == 0, !options.takesDeadLetters, !rules.singleActiveConsumer else { return [] }
         let held = consumers[slot].unsettled.parts(in: 1...CommandLimits.number)
-        return Array(held.prefix { $0.messages.state.group == 0 })
+        return Array(held.prefix { $0.messages.state.group == 0 && $0.messages.state.expiry > time.milliseconds })
     }
 
     /// Requeues as many messages as the other consumers have credit for, oldest first. A pause of the node is not the
-    /// message's fault, so it counts as no failure.
+    /// message's fault, so it counts as no failure and causes no retry delay.
     @inline(never)
     mutating func reclaimOverdueMessages(into effects: inout [QueueEffect]) {
         var credit = consumers.reduce(0) { $1.isEligible && !$1.options.takesDeadLetters ? $0 + $1.credit : $0 }
+        credit = min(credit, rateAllowance)
         guard credit > 0, pausedUntil == nil else { return }
         for index in sessions.indices where sessions[index].isOverdue && credit > 0 {
             for slot in sessions[index].consumers.map({ Int($0.slot) }) {
@@ -44,7 +46,7 @@ extension QueueMachine {
             }
             sessions[index].isOverdue = hasReclaimableMessages(in: sessions[index])
         }
-        requeueCollectedMessages(.unused)
+        requeueCollectedMessages(.unused, until: time)
         rotation.mayHaveOverdueSession = sessions.contains(where: \.isOverdue)
     }
 

@@ -201,11 +201,11 @@ extension QueueModel {
         let positions = removeHeld(1...last, from: id)
         guard !positions.isEmpty else { return }
         if !overdue.contains(id.session) || positions.count > capacity
-            || positions.contains(where: { live[$0]?.group != 0 })
+            || positions.contains(where: { live[$0].map { $0.group != 0 || $0.expiry <= time } ?? true })
         {
             fail("held messages stay", "\(id) lost \(positions.count) messages, and others can take \(capacity)")
         }
-        for position in positions { requeue(position, .unused) }
+        for position in positions { requeue(position, .unused, until: machine.time) }
     }
 
     private func canTakeOver(_ id: ConsumerID, _ consumer: Consumer) -> Bool {

@@ -51,22 +51,29 @@ struct FreezeScenarios: SimulationComponent {
         try run.sendRequest([.txCommit(TxCommit())], on: lone.channel)
         try requireJobs(0, in: run)
         try close(lone)
-        for isTransactional in [false, true] {
+        for (isTransactional, isCutOff) in [(false, false), (true, false), (true, true)] {
             let first = try giveJob(isTransactional: isTransactional)
             let second = try Worker(on: NodeID(2), run)
-            try script.process(frozen).pause(for: .seconds(8))
-            try script.sleep(.seconds(5))
+            func finishJob() {
+                first.acknowledge()
+                guard isTransactional else { return }
+                run.send(to: "", key: "results", on: first.channel)
+                first.channel.send(.txCommit(TxCommit()))
+            }
+            if isCutOff {
+                faults.cut(nodes.filter { $0 != frozen }.flatMap { [(frozen, $0), ($0, frozen)] }, for: .seconds(8))
+            } else {
+                try script.process(frozen).pause(for: .seconds(8))
+            }
+            try script.sleep(.milliseconds(500))
+            finishJob()
+            try script.sleep(.milliseconds(4_500))
             try script.require(second.redeliveredFlags.isEmpty, invariant: "short pauses", "the job has moved early")
             try script.wait("the job moves", invariant: "liveness", within: .seconds(1)) {
                 second.redeliveredFlags == [true]
             }
             simulation.coverage.add(.reclaimedMessage)
-            first.acknowledge()
-            if isTransactional {
-                run.send(to: "", key: "results", on: first.channel)
-                first.channel.send(.txCommit(TxCommit()))
-            }
-            try script.sleep(.seconds(4))
+            try script.sleep(.seconds(6))
             try script.require(
                 first.channel.isOpen != isTransactional && run.count("results") == 0, invariant: Self.reclaimInvariant,
                 isTransactional ? "the late transaction has committed" : "a late acknowledgement has closed its channel"
