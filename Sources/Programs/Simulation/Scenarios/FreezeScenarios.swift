@@ -65,9 +65,9 @@ struct FreezeScenarios: SimulationComponent {
             } else {
                 try script.process(frozen).pause(for: .seconds(8))
             }
-            try script.sleep(.milliseconds(500))
+            try script.sleep(.seconds(2))
             finishJob()
-            try script.sleep(.milliseconds(4_500))
+            try script.sleep(.seconds(3))
             try script.require(second.redeliveredFlags.isEmpty, invariant: "short pauses", "the job has moved early")
             try script.wait("the job moves", invariant: "liveness", within: .seconds(1)) {
                 second.redeliveredFlags == [true]
