@@ -1,5 +1,5 @@
 /// The deliveries of a channel that were requeued while the client could still acknowledge them in a transaction: after
-/// a timeout, when their AMQP 1.0 link ended, or because the queue gave up on their consumer. Such a transaction must not
+/// a timeout, when their AMQP 1.0 link ended, or because their node was silent. Such a transaction must not
 /// commit, because another consumer gets the same message.
 struct RevokedDeliveries {
     /// At this many ranges, the older half is forgotten.

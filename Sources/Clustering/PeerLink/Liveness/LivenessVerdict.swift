@@ -1,4 +1,3 @@
-import Logging
 package import Primitives
 
 package enum SuspicionReason: Hashable, Sendable {
@@ -52,14 +51,6 @@ extension LivenessVerdict {
         case .suspected(let node, let reason): "\(name(node)) is unreachable: \(reason)"
         case .late(let node, let isLate): "\(name(node)) is \(isLate ? "late" : "no longer late")"
         case .stalled(let time): "this node was paused for \(time.nanoseconds / 1_000_000) ms"
-        }
-    }
-
-    var logLevel: Logger.Level {
-        switch self {
-        case .late: .debug
-        case .up, .suspected(_, .neverHeard), .suspected(_, .stopping), .suspected(_, .newIncarnation): .info
-        case .suspected, .stalled: .warning
         }
     }
 }

@@ -170,3 +170,13 @@ extension PeerLinks: PeerConnectionOwner {
         }
     }
 }
+
+extension LivenessVerdict {
+    fileprivate var logLevel: Logger.Level {
+        switch self {
+        case .late: .debug
+        case .up, .suspected(_, .neverHeard), .suspected(_, .stopping), .suspected(_, .newIncarnation): .info
+        case .suspected, .stalled: .warning
+        }
+    }
+}

@@ -18,13 +18,11 @@ protocol CampaignSchedulerHost: ShardContext {
 
 /// Decides when the replicas without a leader ask for votes.
 ///
-/// If more groups lack a leader than may campaign at once, the shard is in a *mass election*. Busy groups and those
-/// for which a client waits then go first, idle groups use only some of the election slots, and no unanswered request is repeated.
+/// If more groups lack a leader than may campaign at once, the shard is in a *mass election*. Busy groups and those for
+/// which a client waits then go first, idle ones use only some of the slots, and no unanswered request is repeated.
 package final class CampaignScheduler {
     /// How long a draining node, or a former leader with a corrupt entry, delays its campaign so that others can win.
     private static let yieldDelay = Interval.seconds(1)
-    /// A group with clients is urgent for this long after its last entry.
-    private static let recentTraffic = Interval.seconds(1)
     private static let jitterLimit = Interval.milliseconds(5)
     /// A vote request counts as lost after this time, plus an allowance for the current load.
     private static let answerTimeout = Interval.seconds(1)
@@ -175,10 +173,7 @@ package final class CampaignScheduler {
         }
     }
 
-    private func isUrgent(_ replica: Replica) -> Bool {
-        replica.election.isExpedited
-            || shard.now - replica.election.lastActivity < Self.recentTraffic && replica.hasClients
-    }
+    private func isUrgent(_ replica: Replica) -> Bool { replica.election.isExpedited || replica.isBusy(at: shard.now) }
 
     /// Whether this node should campaign first: it is the preferred leader, or next in line if that is unreachable.
     /// Electing the preferred leader now saves a leadership transfer later.
