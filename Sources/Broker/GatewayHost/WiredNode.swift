@@ -110,7 +110,6 @@ extension WiredNode {
     }
 
     package func expediteElection(of group: GroupID) {
-        shard.lateLeaders.clientWaits(for: group, now: instant)
         shard.campaigns.expedite(group)
         setNeedsFlush()
     }

@@ -8,8 +8,7 @@ import Topology
 // The leader suspends, resumes and closes the sessions of other nodes as those nodes fail and return.
 //
 // The state machine lets a standby or exclusive consumer replace suspended ones. A suspected node may only be paused
-// while its clients still work, so the leader prevents such a takeover until `Takeover.delay` has passed. From then on,
-// other consumers may also take the messages that the node's consumers hold.
+// while its clients still work, so the leader prevents such a takeover until `Takeover.delay` has passed.
 extension HostedQueue {
     func peerChanged(_ peer: NodeID, _ change: PeerChange) {
         guard replica.isServing else {
@@ -57,8 +56,9 @@ extension HostedQueue {
         let isOverdue =
             !replica.hasUnapplied && machine.suspendedNodes.contains(gateway)
             && host.downSince(gateway).map { host.now - $0 >= Takeover.delay } ?? true
-        let mayHoldMessages = !consumers.isEmpty || replica.hasUnapplied || machine.hasReclaimableMessages(on: gateway)
-        if leadership.takeovers[gateway] == nil, mayHoldMessages, !isOverdue, !host.hasEnded(gateway) {
+        if leadership.takeovers[gateway] == nil, !consumers.isEmpty || mayBeOpeningSession(gateway), !isOverdue,
+            !host.hasEnded(gateway)
+        {
             let time = host.now + Takeover.delay
             leadership.takeovers[gateway] = time
             service.timers.sessions.insert((replica.group, gateway), at: time)
@@ -69,9 +69,6 @@ extension HostedQueue {
             (leadership.proposedRules ?? machine.rules).singleActiveConsumer
             || consumers.contains { $0.options.exclusive }
         if !hasSoleConsumer || leadership.takeovers[gateway] == nil { proposeSuspension(of: gateway) }
-        if isOverdue, let since = silentSince(gateway) {
-            service.timers.sessions.insert((replica.group, gateway), at: since + Takeover.delay)
-        }
         service.timers.sessions.insert((replica.group, gateway), at: host.now + disconnectedTimeout(of: gateway))
     }
 
@@ -80,24 +77,12 @@ extension HostedQueue {
         if replica.hasUnapplied || !machine.suspendedNodes.contains(gateway) { propose { $0.gatewayDown(gateway) } }
     }
 
-    /// If this process has never heard from the node, it counts from the election: it may have failed only just before.
-    private func silentSince(_ gateway: NodeID) -> Instant? {
-        host.downSince(gateway).map { $0 == .zero ? replica.leaderSince ?? $0 : $0 }
-    }
-
-    private func proposeReclaim(from gateway: NodeID) {
-        guard service.configuration.reclaimsMessages, configuredTimeout == nil,
-            QueueBehaviour(max(machine.version, leadership?.proposedVersion ?? 0)).recordsReclaims,
-            replica.hasUnappliedEntries || machine.hasReclaimableMessages(on: gateway)
-        else { return }
-        propose { $0.gatewayOverdue(gateway) }
-    }
-
     /// Suspends or closes a node's sessions if that is due. If the node has returned and failed again since this timer
     /// was set, a later timer handles that failure.
     func sessionTimerFired(of gateway: NodeID) {
         guard replica.isServing, let leadership else { return }
-        let since = silentSince(gateway)
+        // If this process has never heard from the node, count from the election: it may have failed only just before.
+        let since = host.downSince(gateway).map { $0 == .zero ? replica.leaderSince ?? $0 : $0 }
         let isExpired = since.map { host.now - $0 >= disconnectedTimeout(of: gateway) } ?? false
         if let time = leadership.takeovers[gateway], time <= host.now || isExpired {
             leadership.takeovers[gateway] = nil
@@ -105,11 +90,6 @@ extension HostedQueue {
                 leadership.port.peerLinkReset(gateway)
                 proposeSuspension(of: gateway)
             }
-        }
-        if leadership.takeovers[gateway] == nil, !isExpired, !leadership.port.isAttached(to: gateway),
-            since.map({ host.now - $0 >= Takeover.delay }) ?? false
-        {
-            proposeReclaim(from: gateway)
         }
         if isExpired { propose { $0.gatewayExpired(gateway) } }
     }
@@ -134,16 +114,14 @@ extension HostedQueue {
         mayBeOpeningSession(gateway) || machine.gatewayNodes.contains { $0.node == gateway }
     }
 
-    /// How long the sessions of an unreachable node stay open.
+    /// How long the consumers on an unreachable node keep their unsettled messages.
     private func disconnectedTimeout(of gateway: NodeID) -> Interval {
-        host.hasEnded(gateway) ? .zero : configuredTimeout ?? service.configuration.sessionExpiry
-    }
-
-    private var configuredTimeout: Interval? {
+        if host.hasEnded(gateway) { return .zero }
         guard let record,
-            case .int(let milliseconds)? = host.topology.effectiveArguments(of: record)["consumer-disconnected-timeout"]
-        else { return nil }
-        return .milliseconds(UInt64(clamping: min(milliseconds, 1 << 40)))
+            case .int(let timeoutMilliseconds)? = host.topology.effectiveArguments(of: record)[
+                "consumer-disconnected-timeout"]
+        else { return service.configuration.sessionExpiry }
+        return .milliseconds(UInt64(clamping: min(timeoutMilliseconds, 1 << 40)))
     }
 }
 

@@ -14,7 +14,6 @@ extension LeaderEvent {
         case positions = 9
         case creditStatus = 10
         case recalled = 11
-        case reclaimed = 12
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -59,10 +58,6 @@ extension LeaderEvent {
             LeaderEvent.begin(.recalled, session, into: &writer)
             writer.writeVarint(numbers.lowerBound)
             writer.writeVarint(numbers.upperBound)
-        case .reclaimed(let session, let consumer, let through):
-            LeaderEvent.begin(.reclaimed, session, into: &writer)
-            writer.writeVarint(UInt64(consumer))
-            writer.writeVarint(through)
         case .held(let session, let consumer, let through):
             LeaderEvent.begin(.held, session, into: &writer)
             writer.writeVarint(UInt64(consumer))
@@ -105,11 +100,11 @@ extension LeaderEvent {
             let (first, last) = (try reader.readVarint(), try reader.readVarint())
             guard first <= last, last <= CommandLimits.number else { throw .invalid("delivery") }
             self = .recalled(session: session, first...last)
-        case .held, .reclaimed:
+        case .held:
             guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
             let through = try reader.readVarint()
             guard through <= CommandLimits.number else { throw .invalid("delivery") }
-            self = (tag == .held ? LeaderEvent.held : LeaderEvent.reclaimed)(session, consumer, through)
+            self = .held(session: session, consumer: consumer, through: through)
         }
     }
 

@@ -9,17 +9,12 @@ package final class QueueHandles {
     private unowned let gateway: GatewayLoop
     private(set) var byGroup: [GroupID: QueueHandle] = [:]
     private var spareEvents: [QueueClientEvent] = []
-    private var lateNodes: [NodeID] = []
-    /// Increases whenever a node becomes late or goes down.
-    private var failureCount: UInt64 = 0
 
     init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
     private var node: any BrokerNode { gateway.node }
 
-    private func sorted(where isIncluded: (QueueHandle) -> Bool) -> [QueueHandle] {
-        byGroup.values.filter(isIncluded).sorted { $0.group < $1.group }
-    }
+    private var sorted: [QueueHandle] { byGroup.values.sorted { $0.group < $1.group } }
 
     func handle(for group: GroupID) -> QueueHandle {
         if let existingHandle = byGroup[group] { return existingHandle }
@@ -35,28 +30,9 @@ package final class QueueHandles {
     /// queue is notified neither of a new leader nor of the old leader's return, so it must ask a member.
     private func redirectIfLeaderIsDown(_ handle: QueueHandle) {
         guard handle.client.needsRedirect(isUp: node.isUp) else { return }
+        node.wakeQueue(handle.group)
         let (member, _) = node.leader(of: handle.group)
         if let member, node.isUp(member) { handle.client.redirect(to: member) }
-    }
-
-    /// Whether the handle is attached to a leader that is not late.
-    func isInContact(_ handle: QueueHandle) -> Bool {
-        handle.client.isAttached && handle.client.leader.map(lateNodes.contains) == false
-    }
-
-    /// Asks for an election if a client waits for a leader that is unknown, down or late. Other queues are paced.
-    @inline(__always)
-    func expediteElectionIfNeeded(of handle: QueueHandle) {
-        if !handle.client.isAttached || !lateNodes.isEmpty { expediteElection(of: handle) }
-    }
-
-    private func expediteElection(of handle: QueueHandle) {
-        let occasion = handle.client.epoch + failureCount
-        guard handle.client.isAwaited, handle.lastExpedited != occasion,
-            handle.client.leader.map({ lateNodes.contains($0) || !node.isUp($0) }) ?? true
-        else { return }
-        handle.lastExpedited = occasion
-        node.expediteElection(of: handle.group)
     }
 
     /// Redirects the queue client to a member that may know the leader. Used on nodes without a replica of the queue.
@@ -127,14 +103,6 @@ package final class QueueHandles {
         handle.markDirty()
     }
 
-    /// Sends waiting commands ahead of the election's result, so that they share the new leader's first append.
-    func follow(candidate: NodeID, of group: GroupID, in term: Term) {
-        guard let handle = byGroup[group], handle.client.isAwaited,
-            handle.client.term < term || handle.client.leader == nil
-        else { return }
-        leaderChanged(group, node: candidate, term: term)
-    }
-
     func receive(_ message: LeaderMessage, group: GroupID, from node: NodeID) {
         guard let handle = byGroup[group] else { return }
         var events: [QueueClientEvent] = []
@@ -148,7 +116,7 @@ package final class QueueHandles {
     }
 
     func nodeUp(_ node: NodeID) {
-        for handle in sorted(where: { _ in true }) {
+        for handle in sorted {
             handle.client.nodeUp(node)
             handle.checkOwnerReachability()
             redirectIfLeaderIsDown(handle)
@@ -156,23 +124,8 @@ package final class QueueHandles {
         }
     }
 
-    func set(_ peer: NodeID, isLate: Bool) {
-        lateNodes.removeAll { $0 == peer }
-        guard isLate else { return }
-        lateNodes.append(peer)
-        failureCount += 1
-        for handle in sorted(where: { $0.client.leader == peer && $0.client.isAwaited }) {
-            expediteElection(of: handle)
-        }
-    }
-
-    func nodeDown(_ peer: NodeID) {
-        set(peer, isLate: false)
-        failureCount += 1
-    }
-
     func peerLinkReset(_ node: NodeID) {
-        for handle in sorted(where: { $0.client.leader == node || $0.client.leader == nil }) {
+        for handle in sorted {
             handle.client.peerLinkReset(node)
             redirectIfLeaderIsDown(handle)
             handle.markDirty()
@@ -181,18 +134,18 @@ package final class QueueHandles {
 
     func tick(now: Instant) {
         var idleHandles: [QueueHandle] = []
-        let dueHandles = sorted {
+        let dueHandles = byGroup.values.filter {
             $0.hasCountRequests || $0.client.needsTick || $0.client.isIdle || !$0.waiters.isEmpty
                 || $0.ownerMonitor?.spool != nil || $0.client.awaitsLeader != ($0.leaderlessSince != nil)
         }
-        for handle in dueHandles {
+        for handle in dueHandles.sorted(by: { $0.group < $1.group }) {
             handle.leaderlessSince = handle.client.awaitsLeader ? handle.leaderlessSince ?? now : nil
             if handle.hasCountRequests { handle.expireCounts(now: now) }
             handle.checkWaiters(now: now)
             handle.checkOwnerReachability()
             if handle.client.needsTick {
                 handle.client.tick(now: now) { [group = handle.group] in nextMember(of: group, after: $0) }
-                handle.lastExpedited = nil
+                if handle.client.leader == nil { node.expediteElection(of: handle.group) }
                 redirectIfLeaderIsDown(handle)
                 handle.markDirty()
             } else if handle.client.isIdle {

@@ -139,15 +139,11 @@ final class HeartbeatThread {
     }
 
     private func sendHeartbeats(now: Instant) {
-        let lastFrame = service.sources.frame()
-        let interval = service.withShared { shared in
-            shared.liveness.chooseInterval(lastFrame: lastFrame, now: now)
-            return shared.liveness.interval
-        }
-        nextHeartbeat = nextHeartbeat + interval
-        if nextHeartbeat <= now { nextHeartbeat = now + interval }
+        nextHeartbeat = nextHeartbeat + configuration.liveness.interval
+        if nextHeartbeat <= now { nextHeartbeat = now + configuration.liveness.interval }
         sequence += 1
         let pendingSyncTime = service.sources.pendingSyncTime(now)
+        let lastFrame = service.sources.frame()
         var loopStallTime = Interval.zero
         for index in loopWatches.indices { loopStallTime = max(loopStallTime, loopWatches[index].age(now: now)) }
         for index in peers.indices {
@@ -156,9 +152,8 @@ final class HeartbeatThread {
                 node: configuration.identity.node, incarnation: configuration.identity.incarnation,
                 sequence: sequence, sentAt: now, pendingSyncTime: pendingSyncTime, loopStallTime: loopStallTime,
                 digest: service.sources.digest(peers[index].node), frame: lastFrame,
-                wall: service.sources.wall(), failureTimeout: configuration.liveness.minimumFailureTimeout,
-                interval: interval)
-            var payload = ByteWriter(capacity: 96)
+                wall: service.sources.wall(), failureTimeout: configuration.liveness.minimumFailureTimeout)
+            var payload = ByteWriter(capacity: 80)
             heartbeat.encode(into: &payload)
             if !connection.send(PeerFrame(kind: .heartbeat, payload: payload.take())) {
                 connectionLost(connection, now: now)

@@ -21,7 +21,6 @@ final class ShardComponents {
     let lossRecovery: LossRecovery
     let idle: IdleReplicas
     let campaigns: CampaignScheduler
-    let lateLeaders: LateLeaders
     let balancer: LeadershipBalancer
     let leaders: LeaderDirectory
     let absences: AbsenceDetector
@@ -55,7 +54,6 @@ final class ShardComponents {
         lossRecovery = LossRecovery(shard)
         idle = IdleReplicas(shard)
         campaigns = CampaignScheduler(shard)
-        lateLeaders = LateLeaders(shard)
         balancer = LeadershipBalancer(shard)
         leaders = LeaderDirectory(shard)
         absences = AbsenceDetector(shard)
@@ -102,7 +100,6 @@ extension Shard {
     package var lossRecovery: LossRecovery { components.lossRecovery }
     package var idle: IdleReplicas { components.idle }
     package var campaigns: CampaignScheduler { components.campaigns }
-    package var lateLeaders: LateLeaders { components.lateLeaders }
     package var balancer: LeadershipBalancer { components.balancer }
     package var leaders: LeaderDirectory { components.leaders }
     package var healer: ReplicaHealer { components.healer }

@@ -184,7 +184,6 @@ extension PlantedBug {
         case .unroutableJobDropped: .dropsUnroutableJobs
         case .keyCeilingNotSent: .keepsKeyCeilingToItself
         case .spooledForEachQueue: .spoolsEachCopy
-        case .reclaimedMessageCommitted: .ignoresReclaims
         case .commitAbandoned: .abandonsCommits
         case .transactionTorn: .stagesNoTransactions
         case .streamNotDelayed: .delaysNothingForStreams
@@ -219,7 +218,6 @@ extension PlantedBug {
         case .allLettersRecalled: .recallsAllLetters
         case .floorPassesBlocked: .floorPassesBlockedLetters
         case .letterInTransitMoved: .recallsLettersInTransit
-        case .reclaimedMessageSettled: .settlesReclaimed
         case .lateCopyStored: .acceptsReplacedForwarders
         default: nil
         }

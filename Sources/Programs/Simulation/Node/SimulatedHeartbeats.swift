@@ -46,7 +46,6 @@ extension SimulatedProcess {
                 mostStalledLoop?.run { [unowned self] in loopTime.probeAnswered() }
             }
         }
-        liveness.chooseInterval(lastFrame: lastFrame, now: now)
         let loopStallTime = loopTime.age(now: now)
         for peer in peers {
             guard let stream = stream(to: peer) else { continue }
@@ -54,7 +53,7 @@ extension SimulatedProcess {
                 node: node, incarnation: shard.incarnation, sequence: heartbeats.sequence, sentAt: now,
                 pendingSyncTime: writer.writeBegan.map { now - $0 } ?? .zero, loopStallTime: loopStallTime,
                 digest: publishedDigests[peer] ?? 0,
-                frame: lastFrame, wall: wall, interval: liveness.interval)
+                frame: lastFrame, wall: wall)
             simulation.network.send(from: node, over: stream) { [identity] receiver in
                 receiver.receive(heartbeat, from: identity, over: stream)
             }
@@ -68,7 +67,7 @@ extension SimulatedProcess {
                 simulation.network.close(link, by: link.end(of: self))
             }
         }
-        thread(after: liveness.interval) { [unowned self] in sendHeartbeats() }
+        thread(after: simulation.options.liveness.interval) { [unowned self] in sendHeartbeats() }
     }
 
     /// Returns the connection to a peer. It dials a new one if the peer has closed the old one, has restarted, or has
@@ -130,7 +129,6 @@ extension SimulatedProcess {
         case .suspected(let peer, let reason):
             simulation.trace.log("\(node) suspects \(peer): \(reason)")
             simulation.trace.note(node, "suspects", UInt64(peer.rawValue), 0)
-        case .late(let peer, let isLate): simulation.trace.note(node, "late", UInt64(peer.rawValue), isLate ? 1 : 0)
         case .stalled(let time): simulation.trace.note(node, "stalled", time.nanoseconds, 0)
         }
     }
