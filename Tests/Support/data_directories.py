@@ -68,12 +68,14 @@ def reboot(*nodes):
 
 def work_for(node, seconds):
     """Waits until the node has counted this many seconds of work in a majority."""
-    def own_count():
+    def last_counts():
         content = (data_path(node) / "counts").read_bytes()
-        return max(struct.unpack_from("<Q", content, slot + 29)[0] for slot in (0, 4096))
+        return {count for at in (29, 4096 + 29) for count in struct.unpack_from(f"<{content[at]}Q", content, at + 1)}
 
-    goal = own_count() + seconds
-    wait_for(lambda: own_count() >= goal, what=f"{seconds} more counts")
+    # Counts jump after a start, so they are collected and not subtracted.
+    seen = last_counts()
+    goal = len(seen) + seconds
+    wait_for(lambda: seen.update(last_counts()) or len(seen) >= goal, what=f"{seconds} more counts")
 
 
 def vouch(node):
