@@ -26,21 +26,26 @@ FAULTS = {
 }
 # The longest pause that the guide allows, in seconds. The programs' own timeouts take half of it.
 LONGEST_PAUSE = 10
-# The guide promises that its Python programs work in any thread, which rules out signals.
+# The Python programs must work in any thread, which rules out signals, and use nothing that pika deprecates.
 IN_A_THREAD = """
+import warnings
 from concurrent.futures import ThreadPoolExecutor
+warnings.simplefilter("error", DeprecationWarning)
 ThreadPoolExecutor().submit(exec, {source!r}, {{}}).result()
 """
+
+
+def source_of(section, language, cluster, queue):
+    [source] = code_blocks(GUIDE[section], language)
+    ports = [address.split(":")[1] for address in cluster.addresses]
+    return re.sub(r"\b567([234])\b", lambda found: ports[int(found[1]) - 2], source).replace("orders", queue)
 
 
 @pytest.fixture
 def programs(start, cluster, name, tmp_path):
     """Starts the consumer, and a publisher of `count` messages."""
     def program(section, language, file, count):
-        [source] = code_blocks(GUIDE[section], language)
-        ports = [address.split(":")[1] for address in cluster.addresses]
-        source = re.sub(r"\b567([234])\b", lambda found: ports[int(found[1]) - 2], source).replace("orders", name)
-        source = source.replace("< 1000", f"< {count}")
+        source = source_of(section, language, cluster, name).replace("< 1000", f"< {count}")
         (tmp_path / file).write_text(IN_A_THREAD.format(source=source) if language == "python" else source)
         return start(tmp_path / file)
 
@@ -88,6 +93,24 @@ def test_the_programs_continue_while_their_node_has_a_fault(programs, cluster, n
         missing.discard(int(consumer.line()))
     consumer.stop()
     wait_for(lambda: Management(cluster.options.http).request("DELETE", path("queues", "/", name))[0] == 204)
+
+
+def test_the_python_programs_use_no_private_names():
+    assert re.findall(r"\._\w+", "".join(code_blocks("".join(GUIDE.values()), "python"))) == []
+
+
+def test_the_consumer_gets_a_failed_job_again_and_outlives_its_queue(start, cluster, name, tmp_path):
+    source = source_of("Consume and reconnect", "python", cluster, name)
+    (tmp_path / "receive.py").write_text(source.replace("print(", "assert method.redelivered; print("))
+    consumer, http = start(tmp_path / "receive.py"), Management(cluster.options.http)
+    for body in ("first", "second"):
+        wait_for(lambda: cluster.consumers(name) == 1)
+        http.request("POST", path("exchanges", "/", "amq.default", "publish"), {
+            "routing_key": name, "payload": body, "payload_encoding": "string", "properties": {}})
+        assert consumer.line() == body
+        if body == "second":
+            consumer.stop()
+        assert http.request("DELETE", path("queues", "/", name))[0] == 204
 
 
 @pytest.mark.long

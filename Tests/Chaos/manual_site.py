@@ -105,11 +105,14 @@ class Deployment:
         shutil.copytree(
             self.path(WORKSTATION, f"home/warren-{machine}"), self.path(machine, "home"), dirs_exist_ok=True)
 
-    def set_up(self):
-        """Follows the first section of the clustering guide."""
+    def set_up(self, settings="", balancer=None):
+        """Follows the first section of the clustering guide, with more `settings` and a load balancer's host name."""
         text = sections("clustering")["Set up three nodes with TLS"]
         self.create_certificates, self.install_certificates, *rest = code_blocks(text, "sh")
         [self.configuration] = code_blocks(text, "ini")
+        self.configuration += settings
+        if balancer:
+            self.create_certificates = self.create_certificates.replace("=DNS:", f"=DNS:{balancer},DNS:")
         self.run(self.create_certificates)
         for node in self.nodes:
             self.install(node)

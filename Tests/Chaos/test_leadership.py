@@ -4,7 +4,7 @@ import subprocess
 import pytest
 from cluster_state import peer_connection_addresses
 from conftest import discard_cluster
-from local_cluster import CLUSTER, NODES, OFFSET, ask, run, wait_for, warren
+from local_cluster import CLUSTER, NODES, OFFSET, ask, connect, run, wait_for, warren
 from machine import needs_root
 from traffic import Load, fill
 
@@ -97,3 +97,40 @@ def test_transfer_and_rebalance_move_the_real_leader(start_cluster):
     run("Cluster/node", 3, "stop")
     done = warren("queue", "transfer", QUEUES[0], 3, check=False)
     assert done.returncode == 1 and "the node is unreachable" in done.stderr
+
+
+def declare_through_node_1(prefix, arguments=None):
+    channel = connect(1).channel()
+    for number in range(6):
+        channel.queue_declare(f"{prefix}-{number}", durable=True, arguments=arguments)
+    channel.connection.close()
+
+
+def test_each_spelling_of_the_locator_spreads_new_leaders(start_cluster):
+    start_cluster(queue_master_locator="min-masters")
+    declare_through_node_1("configured")
+    wait_for(lambda: leader_counts() == [2, 2, 2], what="even leaders")
+    start_cluster(queue_master_locator="client-local")
+    warren("policy", "set", "new", "^new", '{"queue-leader-locator": "balanced"}')
+    warren("policy", "set", "old", "^old", '{"queue-master-locator": "min-masters"}')
+    declare_through_node_1("new")
+    declare_through_node_1("old")
+    declare_through_node_1("argument", {"x-queue-master-locator": "random"})
+    wait_for(lambda: leader_counts() == [6, 6, 6], what="even leaders")
+    declare_through_node_1("new-but-local", {"x-queue-leader-locator": "client-local"})
+    wait_for(lambda: leader_counts() == [12, 6, 6], what="the argument's precedence")
+
+
+def test_a_drained_node_spreads_its_leaders_and_gets_none_back(start_cluster):
+    start_cluster(shards=1)
+    fill(QUEUES, 6)
+    wait_for(lambda: leader_counts() == [6, 0, 0], seconds=30, what="the preferred leaders")
+    warren("drain", node=1)
+    wait_for(lambda: leader_counts() == [0, 3, 3], what="spread leaders")
+    before = terms()
+    # Leaderships return ten seconds after a start, so the restarted node 2 shows when that time has passed.
+    warren("queue", "transfer", QUEUES[0], 2, node=2)
+    run("Cluster/node", 2, "stop")
+    run("Cluster/node", 2, "start")
+    wait_for(lambda: leader_counts()[1] == 1, seconds=30, what="the return of node 2's leadership")
+    assert leader_counts() == [0, 1, 5] and all(0 <= a - b <= 1 for a, b in zip(terms()[1:], before[1:], strict=True))

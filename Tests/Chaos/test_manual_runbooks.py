@@ -73,6 +73,8 @@ def test_every_section_has_a_test():
     without_commands = {"Find the nodes through DNS", "Find the nodes by their pod names", "Sizing"}
     # test_zone_loss.py and test_zone_placement.py cover these.
     without_commands |= {"Let replicas heal themselves", "Zones"}
+    # test_manual_haproxy.py covers this one.
+    without_commands |= {"Put HAProxy in front"}
     assert not any(CLUSTERING_COMMANDS[title] for title in without_commands)
     assert len(CLUSTERING_COMMANDS.keys() - without_commands) == 4
 

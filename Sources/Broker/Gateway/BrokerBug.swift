@@ -66,6 +66,8 @@ package enum BrokerBug: Sendable {
     case commitsDespiteRefusal
     /// A transaction commits although a delivery that it acknowledges has timed out.
     case commitsRevokedDeliveries
+    /// A transaction commits although the queue has given a message that it acknowledges to another consumer.
+    case ignoresReclaims
     /// A node whose lease had expired refuses messages whose routes have not changed.
     case refusesForAnyRoute
     /// A publisher is not told that a partition keeps its messages from their queue.

@@ -87,7 +87,8 @@ package struct QueueDefaults: Sendable {
     /// The queue's type, unless its virtual host has a default; nil if the operator has chosen none.
     package var type: QueueType?
     package var groupSize = 3
-
+    /// Whether a queue without a leader locator is led by the node with the fewest leaders, and not by its client's.
+    package var balancesLeaders = false
 }
 
 /// A value that is either its default or was written in the configuration.

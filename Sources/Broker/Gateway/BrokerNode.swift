@@ -26,7 +26,7 @@ package protocol BrokerNode: AnyObject {
     /// Returns the last known leader of a queue's Raft group, and its term. If the leader must be looked up first,
     /// `node` is nil and the result arrives as `GatewayEvent.leaderChanged`.
     func leader(of group: GroupID) -> (node: NodeID?, term: Term)
-    /// Gives the election of a leaderless queue priority over those of idle queues, because a client is waiting.
+    /// Reports that a client waits, so that a late leader is replaced, and the election goes before idle queues'.
     func expediteElection(of group: GroupID)
     /// Starts the election of a queue that a client needs, if it was put off because the queue was idle.
     func wakeQueue(_ group: GroupID)

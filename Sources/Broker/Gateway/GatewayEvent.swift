@@ -9,6 +9,8 @@ package enum GatewayEvent: Sendable {
     case tick(Instant)
     /// The node is nil if no leader is known.
     case leaderChanged(GroupID, NodeID?, Term)
+    /// This node has voted for a candidate, which takes commands for the term in case it wins.
+    case votedFor(NodeID, GroupID, Term)
     /// For the queue client on one event loop, or on all loops if `loop` is nil.
     case leaderMessage(LeaderMessage, group: GroupID, from: NodeID, loop: UInt16?)
     /// The topology changes, for event loops that keep a copy. `topologyApplied` follows.
@@ -28,6 +30,8 @@ package enum GatewayEvent: Sendable {
     case moveOverdue(OverdueMove, source: GroupID)
     case nodeUp(NodeID)
     case nodeDown(NodeID)
+    /// A node's heartbeats are overdue, or arrive again. It still counts as up.
+    case nodeLate(NodeID, Bool)
     /// The peer link to a node was lost, with its data in flight. This event precedes all messages of the next peer
     /// link. Messages that the lost link delivered in the same tick follow this event.
     case peerLinkReset(NodeID)

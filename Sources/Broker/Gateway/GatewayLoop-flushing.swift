@@ -74,6 +74,7 @@ extension GatewayLoop {
         for handle in handles {
             invariant(handle.isDirty, "a queue is listed once for a flush")
             handle.isDirty = false
+            queues.expediteElectionIfNeeded(of: handle)
             if hasLease || handle.isTransient { flush(handle, &messages) } else { flushing.deferFlush(handle) }
             handle.updateUnansweredBytes()
             // The queue client has dropped the commands that a new leader reports as applied, so publishers may resume.

@@ -19,6 +19,7 @@ package final class GatewayLoop {
     /// The time of the last timer tick; see `receive` for the interval.
     package private(set) var now: Instant
     private var lastSweep = Instant.zero
+    private var lastStallEnd = Instant.zero
     private var identifiers: IdentifierSource
     var freshness = MetadataFreshness()
     package var topologyGeneration: UInt64 { freshness.topologyGeneration }
@@ -95,6 +96,7 @@ package final class GatewayLoop {
         switch event {
         case .tick(let now): tick(now: now)
         case .leaderChanged(let group, let leader, let term): queues.leaderChanged(group, node: leader, term: term)
+        case .votedFor(let candidate, let group, let term): queues.follow(candidate: candidate, of: group, in: term)
         case .leaderMessage(.stream(let answer), _, let sender, _): streams.receive(answer, from: sender)
         case .leaderMessage(let message, let group, let sender, _): queues.receive(message, group: group, from: sender)
         case .topologyApplied(let applied):
@@ -108,7 +110,9 @@ package final class GatewayLoop {
             if isMainLoop && peer != node.nodeID { alarms.reportResources(to: peer) }
         case .nodeDown(let node):
             if messaging.unreachableSince[node] == nil { messaging.unreachableSince[node] = now }
+            queues.nodeDown(node)
             peerLinkReset(node)
+        case .nodeLate(let node, let isLate): queues.set(node, isLate: isLate)
         case .peerLinkReset(let node): peerLinkReset(node)
         case .peerLinkDrained: peerLinkDrained()
         case .logSpaceChanged(let space): alarms.observe(logSpace: space)
@@ -133,9 +137,15 @@ package final class GatewayLoop {
     /// A longer gap between two ticks means that the event loop was stalled.
     private static let stallThreshold = Interval.seconds(1)
 
+    /// Whether the loop has stood still since then, so that it may have missed what the other nodes did.
+    func wasStalled(since time: Instant) -> Bool {
+        lastStallEnd > time || node.instant - now > GatewayLoop.stallThreshold
+    }
+
     private func tick(now: Instant) {
         // Input that arrived while the loop was stalled has not been read yet, so no client counts as silent.
         if now - self.now > GatewayLoop.stallThreshold {
+            lastStallEnd = now
             for connection in connections.values { connection.deadlines.lastReceived = now }
         }
         self.now = now

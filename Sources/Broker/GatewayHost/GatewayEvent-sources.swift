@@ -8,6 +8,7 @@ extension GatewayEvent {
         case .tick(let now): self = .tick(now)
         case .nodeUp(let node): self = .nodeUp(node)
         case .nodeDown(let node): self = .nodeDown(node)
+        case .nodeLate(let node, let isLate): self = .nodeLate(node, isLate)
         case .peerLinkReset(let node): self = .peerLinkReset(node)
         case .peerLinkDrained(let node): self = .peerLinkDrained(node)
         case .logSpaceChanged(let space): self = .logSpaceChanged(space)
@@ -19,6 +20,7 @@ extension ShardOutput {
     /// Converts the output of one tick of the shard and its queues to gateway events.
     package func forEachEvent(with queues: QueueOutput, _ emit: (GatewayEvent) -> Void) {
         for (group, leader, term) in leaderChanges { emit(.leaderChanged(group, leader, term)) }
+        for (group, candidate, term) in votes { emit(.votedFor(candidate, group, term)) }
         if !topologySteps.isEmpty { emit(.topologyStepped(topologySteps)) }
         if !topologyApplied.isEmpty { emit(.topologyApplied(topologyApplied)) }
         for counter in topologyExpired { emit(.topologyExpired(counter)) }

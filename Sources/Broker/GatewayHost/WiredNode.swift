@@ -110,6 +110,7 @@ extension WiredNode {
     }
 
     package func expediteElection(of group: GroupID) {
+        shard.lateLeaders.clientWaits(for: group, now: instant)
         shard.campaigns.expedite(group)
         setNeedsFlush()
     }

@@ -110,7 +110,7 @@ extension QueueEffect {
         case .applied(let id, _), .outcome(let id, _, _), .refused(let id, _), .outOfSequence(let id, _),
             .sessionClosed(let id), .recalled(let id, _):
             id
-        case .consumerGone(let id), .activity(let id, _): id.session
+        case .consumerGone(let id), .activity(let id, _), .reclaimed(let id, _): id.session
         case .deliver(let delivery): delivery.consumer.session
         case .stays: nil
         }

@@ -8,7 +8,8 @@ import Topology
 // The leader suspends, resumes and closes the sessions of other nodes as those nodes fail and return.
 //
 // The state machine lets a standby or exclusive consumer replace suspended ones. A suspected node may only be paused
-// while its clients still work, so the leader prevents such a takeover until `Takeover.delay` has passed.
+// while its clients still work, so the leader prevents such a takeover until `Takeover.delay` has passed. From then on,
+// other consumers may also take the messages that the node's consumers hold.
 extension HostedQueue {
     func peerChanged(_ peer: NodeID, _ change: PeerChange) {
         guard replica.isServing else {
@@ -56,9 +57,8 @@ extension HostedQueue {
         let isOverdue =
             !replica.hasUnapplied && machine.suspendedNodes.contains(gateway)
             && host.downSince(gateway).map { host.now - $0 >= Takeover.delay } ?? true
-        if leadership.takeovers[gateway] == nil, !consumers.isEmpty || mayBeOpeningSession(gateway), !isOverdue,
-            !host.hasEnded(gateway)
-        {
+        let mayHoldMessages = !consumers.isEmpty || replica.hasUnapplied || machine.hasReclaimableMessages(on: gateway)
+        if leadership.takeovers[gateway] == nil, mayHoldMessages, !isOverdue, !host.hasEnded(gateway) {
             let time = host.now + Takeover.delay
             leadership.takeovers[gateway] = time
             service.timers.sessions.insert((replica.group, gateway), at: time)
@@ -69,6 +69,9 @@ extension HostedQueue {
             (leadership.proposedRules ?? machine.rules).singleActiveConsumer
             || consumers.contains { $0.options.exclusive }
         if !hasSoleConsumer || leadership.takeovers[gateway] == nil { proposeSuspension(of: gateway) }
+        if isOverdue, let since = silentSince(gateway) {
+            service.timers.sessions.insert((replica.group, gateway), at: since + Takeover.delay)
+        }
         service.timers.sessions.insert((replica.group, gateway), at: host.now + disconnectedTimeout(of: gateway))
     }
 
@@ -77,12 +80,24 @@ extension HostedQueue {
         if replica.hasUnapplied || !machine.suspendedNodes.contains(gateway) { propose { $0.gatewayDown(gateway) } }
     }
 
+    /// If this process has never heard from the node, it counts from the election: it may have failed only just before.
+    private func silentSince(_ gateway: NodeID) -> Instant? {
+        host.downSince(gateway).map { $0 == .zero ? replica.leaderSince ?? $0 : $0 }
+    }
+
+    private func proposeReclaim(from gateway: NodeID) {
+        guard service.configuration.reclaimsMessages, configuredTimeout == nil,
+            QueueBehaviour(max(machine.version, leadership?.proposedVersion ?? 0)).recordsReclaims,
+            replica.hasUnappliedEntries || machine.hasReclaimableMessages(on: gateway)
+        else { return }
+        propose { $0.gatewayOverdue(gateway) }
+    }
+
     /// Suspends or closes a node's sessions if that is due. If the node has returned and failed again since this timer
     /// was set, a later timer handles that failure.
     func sessionTimerFired(of gateway: NodeID) {
         guard replica.isServing, let leadership else { return }
-        // If this process has never heard from the node, count from the election: it may have failed only just before.
-        let since = host.downSince(gateway).map { $0 == .zero ? replica.leaderSince ?? $0 : $0 }
+        let since = silentSince(gateway)
         let isExpired = since.map { host.now - $0 >= disconnectedTimeout(of: gateway) } ?? false
         if let time = leadership.takeovers[gateway], time <= host.now || isExpired {
             leadership.takeovers[gateway] = nil
@@ -90,6 +105,11 @@ extension HostedQueue {
                 leadership.port.peerLinkReset(gateway)
                 proposeSuspension(of: gateway)
             }
+        }
+        if leadership.takeovers[gateway] == nil, !isExpired, !leadership.port.isAttached(to: gateway),
+            since.map({ host.now - $0 >= Takeover.delay }) ?? false
+        {
+            proposeReclaim(from: gateway)
         }
         if isExpired { propose { $0.gatewayExpired(gateway) } }
     }
@@ -114,14 +134,16 @@ extension HostedQueue {
         mayBeOpeningSession(gateway) || machine.gatewayNodes.contains { $0.node == gateway }
     }
 
-    /// How long the consumers on an unreachable node keep their unsettled messages.
+    /// How long the sessions of an unreachable node stay open.
     private func disconnectedTimeout(of gateway: NodeID) -> Interval {
-        if host.hasEnded(gateway) { return .zero }
+        host.hasEnded(gateway) ? .zero : configuredTimeout ?? service.configuration.sessionExpiry
+    }
+
+    private var configuredTimeout: Interval? {
         guard let record,
-            case .int(let timeoutMilliseconds)? = host.topology.effectiveArguments(of: record)[
-                "consumer-disconnected-timeout"]
-        else { return service.configuration.sessionExpiry }
-        return .milliseconds(UInt64(clamping: min(timeoutMilliseconds, 1 << 40)))
+            case .int(let milliseconds)? = host.topology.effectiveArguments(of: record)["consumer-disconnected-timeout"]
+        else { return nil }
+        return .milliseconds(UInt64(clamping: min(milliseconds, 1 << 40)))
     }
 }
 

@@ -32,6 +32,8 @@ final class HostedQueue: HostedMachine {
     /// When the leader last requested a dead-letter publisher; nil once one is attached.
     private var lastDeadLetterRequest: Instant?
     private var lastTable: (index: LogIndex, term: Term, table: MessageTable)?
+    /// What clients have sent with their nodes' votes, while this replica is a candidate.
+    private var earlyMessages: [ClientMessage] = []
 
     enum Read {
         case counts(GatewayID, requestID: UInt64)
@@ -92,6 +94,9 @@ final class HostedQueue: HostedMachine {
     var nextTimeout: WallTime? { storage.isDormant ? nil : readMachine { $0.nextTimeout } }
     var servesOtherNodes: Bool { true }
     var hasClients: Bool { !storage.isDormant && readMachine { $0.sessionCount > 0 } }
+    var hasWorkInProgress: Bool {
+        hasClients && readMachine { $0.consumerCount > 0 ? !$0.isEmpty : $0.messagesUnacknowledged > 0 }
+    }
     /// Whether followers must learn of each commit at once. True for a stream, whose consumers read from followers.
     var isUrgent: Bool { stream != nil && readMachine { $0.isStream } }
 
@@ -232,6 +237,24 @@ final class HostedQueue: HostedMachine {
         leadership = nil
     }
 
+    /// How long a candidate keeps clients waiting, who could otherwise find the leader through another member.
+    private static let candidacyLimit = Interval.milliseconds(500)
+
+    /// Keeps a client's message until the election has ended, and returns whether it did.
+    func holdForCandidacy(_ message: ClientMessage) -> Bool {
+        guard leadership == nil || !earlyMessages.isEmpty else { return false }
+        earlyMessages.append(message)
+        passEarlyMessages()
+        return true
+    }
+
+    private func passEarlyMessages() {
+        if let since = replica.candidateSince, host.now - since < Self.candidacyLimit { return }
+        let messages = earlyMessages
+        earlyMessages = []
+        for message in messages { service.pass(message, to: self) }
+    }
+
     func receive(_ message: ClientMessage, _ leadership: QueueLeadership) {
         if case .status(let gateway, let requestID) = message {
             // Every `queue.declare` asks for the counts, and resets the queue's expiry timer.
@@ -264,6 +287,7 @@ final class HostedQueue: HostedMachine {
     /// Sends the deliveries and answers that the port has collected, as far as the bodies are in memory and the peer
     /// links have capacity.
     func flush() -> Bool {
+        if !earlyMessages.isEmpty { passEarlyMessages() }
         guard let leadership else { return false }
         if leadership.port.needsFlush {
             let service = service

@@ -120,7 +120,12 @@ package final class QueueService: MachineService {
         if case .stream(let request) = message { return streams.receive(request, group: group) }
         guard let queue = queues[group] else { return refuse(message, group: group) }
         queue.replica.wake()
-        guard let leadership = queue.leadership else { return refuse(message, group: group) }
+        guard !queue.holdForCandidacy(message) else { return }
+        pass(message, to: queue)
+    }
+
+    func pass(_ message: ClientMessage, to queue: HostedQueue) {
+        guard let leadership = queue.leadership else { return refuse(message, group: queue.replica.group) }
         queue.proposeClockLead(leadership)
         if case .resume = message { queue.prepareHold(forHandshakeOf: message.gateway) }
         queue.receive(message, leadership)
@@ -132,7 +137,8 @@ package final class QueueService: MachineService {
         if !host.hasReplica(of: group) && host.topology.isDeleted(group) {
             answers.append((message.gateway, .groupGone))
         } else {
-            host.expediteElection(of: group)
+            // A handshake alone may come from a consumer that only waits for messages.
+            if case .resume = message {} else { host.expediteElection(of: group) }
             let leader = host.leaderHint(for: group)
             LeaderPort.replyNotLeader(message, term: leader.term, hint: leader.node, into: &answers)
         }

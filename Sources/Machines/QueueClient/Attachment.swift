@@ -127,6 +127,9 @@ struct Attachment: Sendable {
             for number in machine.replacedConsumers(of: id, among: session.consumers.map(\.number)) {
                 events.append(.consumerGone(session: session.number, consumer: number))
             }
+            for (consumer, through) in machine.reclaims(in: id) {
+                events.append(.reclaimed(session: session.number, consumer: consumer, through: through))
+            }
             for consumer in session.consumers {
                 let consumerID = ConsumerID(session: id, number: consumer.number)
                 for numbers in machine.recalledDeadLetters(from: consumerID, through: consumer.received) {

@@ -14,6 +14,7 @@ extension LeaderEvent {
         case positions = 9
         case creditStatus = 10
         case recalled = 11
+        case reclaimed = 12
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -58,6 +59,10 @@ extension LeaderEvent {
             LeaderEvent.begin(.recalled, session, into: &writer)
             writer.writeVarint(numbers.lowerBound)
             writer.writeVarint(numbers.upperBound)
+        case .reclaimed(let session, let consumer, let through):
+            LeaderEvent.begin(.reclaimed, session, into: &writer)
+            writer.writeVarint(UInt64(consumer))
+            writer.writeVarint(through)
         case .held(let session, let consumer, let through):
             LeaderEvent.begin(.held, session, into: &writer)
             writer.writeVarint(UInt64(consumer))
@@ -100,11 +105,11 @@ extension LeaderEvent {
             let (first, last) = (try reader.readVarint(), try reader.readVarint())
             guard first <= last, last <= CommandLimits.number else { throw .invalid("delivery") }
             self = .recalled(session: session, first...last)
-        case .held:
+        case .held, .reclaimed:
             guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
             let through = try reader.readVarint()
             guard through <= CommandLimits.number else { throw .invalid("delivery") }
-            self = .held(session: session, consumer: consumer, through: through)
+            self = (tag == .held ? LeaderEvent.held : LeaderEvent.reclaimed)(session, consumer, through)
         }
     }
 

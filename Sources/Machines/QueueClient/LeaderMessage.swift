@@ -94,6 +94,8 @@ public enum LeaderEvent: Sendable {
     case consumerGone(session: UInt64, consumer: UInt32)
     /// The queue has taken these dead letters back from the forwarding consumer, which may not have received them yet.
     case recalled(session: UInt64, ClosedRange<UInt64>)
+    /// See `QueueEffect.reclaimed`. Each handshake repeats it.
+    case reclaimed(session: UInt64, consumer: UInt32, through: UInt64)
     /// The leader holds back the deliveries up to this number, because the consumer is paused.
     case held(session: UInt64, consumer: UInt32, through: UInt64)
     /// Precedes each delivery to a shovel or federation link. A message's position in the queue's log is its delivery

@@ -36,6 +36,10 @@ extension LeaderPort {
             case .recalled(let id, let numbers):
                 guard let index = streamingClientIndex(id) else { continue }
                 gateways[index].events.append(.recalled(session: id.number, numbers))
+            case .reclaimed(let id, let through):
+                guard let index = streamingClientIndex(id.session) else { continue }
+                gateways[index].events.append(
+                    .reclaimed(session: id.session.number, consumer: id.number, through: through))
             case .deliver(let delivery):
                 guard let index = streamingClientIndex(delivery.consumer.session) else { continue }
                 gateways[index].deliveries.append(delivery)

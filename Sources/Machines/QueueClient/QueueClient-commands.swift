@@ -108,6 +108,15 @@ extension QueueClient {
         return sequence
     }
 
+    /// Issues a command that changes nothing. Its answer follows every event that the queue had for the session.
+    public mutating func probe(_ session: SessionID) -> UInt64 {
+        guard let index = open(session) else { return 0 }
+        encodeSettlements(index)
+        let sequence = begin(index, size: 0)
+        encoder.serve()
+        return sequence
+    }
+
     /// Sets a consumer's maximum number of unsettled messages; 0 selects the queue's default.
     @discardableResult
     public mutating func setPrefetch(_ session: SessionID, consumer: UInt32, _ prefetch: UInt32) -> UInt64 {

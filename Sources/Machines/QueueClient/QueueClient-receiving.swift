@@ -149,6 +149,8 @@ extension QueueClient {
         case .creditStatus(let number, let consumer, let through, let isActive):
             events.append(.creditStatus(id(number), consumer: consumer, skippedThrough: through, isActive: isActive))
         case .recalled(let number, let numbers): events.append(.recalled(id(number), numbers))
+        case .reclaimed(let number, let consumer, let through):
+            events.append(.reclaimed(id(number), consumer: consumer, through: through))
         case .held(let number, let consumer, let through): recordWithheld(consumer, of: number, through: through)
         }
     }

@@ -159,6 +159,9 @@ extension QueueClient {
     /// Whether the client has no sessions or unanswered requests. Otherwise it must be kept, unless its queue is gone.
     public var isIdle: Bool { sessions.isEmpty && retainedBatches.isEmpty && encoder.isEmpty && statusRequests.isEmpty }
 
+    /// Whether a command or a request is unanswered. A consumer that only waits for messages does not count.
+    public var isAwaited: Bool { !retainedBatches.isEmpty || hasPending || !statusRequests.isEmpty }
+
     /// Whether `flush` has something to send right now.
     public var needsFlush: Bool {
         guard leader != nil, !isGone else { return false }

@@ -18,6 +18,8 @@ public enum QueueClientEvent: Sendable {
     case consumerGone(SessionID, consumer: UInt32)
     /// The queue has taken these dead letters back from the forwarding consumer.
     case recalled(SessionID, ClosedRange<UInt64>)
+    /// The queue has requeued the consumer's unsettled deliveries up to this number. This may be repeated.
+    case reclaimed(SessionID, consumer: UInt32, through: UInt64)
     /// The queue no longer has the session, and will not answer its outstanding commands. The channel must be closed.
     case sessionLost(SessionID, SessionLoss)
     case status(requestID: UInt64, ready: UInt64, unacknowledged: UInt64, consumers: UInt64)

@@ -57,6 +57,8 @@ package struct QueueBehaviour: Sendable {
     package var expiresBeforeCounting: Bool { version >= 8 }
     package var extendsDefaultDeliveryLimit: Bool { version >= 8 }
 
+    /// The queue remembers which deliveries it has taken from a single active consumer.
+    package var recordsReclaims: Bool { version >= 9 }
     /// A message whose TTL ends in the millisecond of its requeue, such as a TTL of 0, is not delivered again.
     package var expiresAtRequeue: Bool { version >= 9 }
 }

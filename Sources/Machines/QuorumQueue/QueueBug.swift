@@ -29,4 +29,6 @@ package enum QueueBug: Hashable, Sendable {
     case recallsLettersInTransit
     /// A target stores the late copies of a forwarder that has been replaced.
     case acceptsReplacedForwarders
+    /// A late acknowledgement removes a reclaimed message from the consumer that has it now.
+    case settlesReclaimed
 }

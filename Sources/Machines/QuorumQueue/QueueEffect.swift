@@ -22,6 +22,8 @@ public enum QueueEffect: Hashable, Sendable {
     case consumerGone(ConsumerID)
     /// An operator has taken the dead letters with these delivery numbers from the session that forwards them.
     case recalled(SessionID, ClosedRange<UInt64>)
+    /// The consumer's node was unreachable, so its unsettled deliveries up to this number were requeued for others.
+    case reclaimed(ConsumerID, through: UInt64)
     /// An AMQP 1.0 consumer has become, or has ceased to be, the single active consumer.
     case activity(ConsumerID, isActive: Bool)
     /// The queue was about to be deleted as unused, but remains because it has consumers.

@@ -9,6 +9,8 @@ extension RaftCore {
         guard leader != id else { return }
         setLeader(nil, into: &ready)
         guard let refusedRequest = refusedPreVote, refusedRequest.message.term > term else { return }
+        // Otherwise the node that notices a failure first would win all groups.
+        if canCampaign, outranks(refusedRequest.message, from: refusedRequest.node) { return }
         // A pre-vote was refused because the leader seemed alive. Answer it again, so that its sender need not retry.
         onPreVote(refusedRequest.message, from: refusedRequest.node, into: &ready)
     }
@@ -61,7 +63,7 @@ extension RaftCore {
         let isEligible =
             mayVote && isInConfiguration && message.term > term
             && isUpToDate(lastIndex: message.lastIndex, lastTerm: message.lastTerm)
-            && !winsTieBreak(to: message, from: node)
+            && !(role == .preCandidate && outranks(message, from: node))
         let isGranted = isEligible && (leader == nil || planted(.ignoresLeader))
         refusedPreVote = isEligible && !isGranted ? RefusedPreVote(node: node, message: message) : nil
         if isGranted && role == .preCandidate {
@@ -77,9 +79,9 @@ extension RaftCore {
         if !isGranted { announceLeader(to: node, into: &ready) }
     }
 
-    /// Whether this replica wins the tie-break against another pre-candidate with the same term and an equal log.
-    private func winsTieBreak(to message: PreVote, from node: NodeID) -> Bool {
-        guard role == .preCandidate, message.term == term.next else { return false }
+    /// Whether this replica wins the tie-break against a pre-candidate with the same term and an equal log.
+    private func outranks(_ message: PreVote, from node: NodeID) -> Bool {
+        guard message.term == term.next else { return false }
         guard message.lastIndex == log.lastIndex, message.lastTerm == log.lastTerm else { return false }
         if successorRank != message.rank { return successorRank < message.rank }
         return rotation(of: id) < rotation(of: node)
@@ -148,6 +150,7 @@ extension RaftCore {
             eligibility.mustSkipNextTerm && !planted(.reusesTerm) ? term.next.next : term.next, vote: id, into: &ready)
         setLeader(nil, into: &ready)
         votes = Ballot(term: term)
+        voterLogEnds = []
         isCandidacyOpen = true
         isTransferCandidacy = isTransfer
         setRole(.candidate, into: &ready)
@@ -212,7 +215,9 @@ extension RaftCore {
         let reason = refusal(lastIndex: message.lastIndex, lastTerm: message.lastTerm, isTermOld: message.term < term)
         ready.decision = VoteDecision(
             term: message.term, candidate: node, isPreVote: false, refusal: isGranted ? nil : reason)
-        send(.voteReply(VoteReply(term: term, isGranted: isGranted)), to: node, into: &ready)
+        var reply = VoteReply(term: term, isGranted: isGranted)
+        if isGranted && reportsLogEnd { (reply.lastIndex, reply.lastTerm) = (log.lastIndex, log.lastTerm) }
+        send(.voteReply(reply), to: node, into: &ready)
     }
 
     mutating func onVoteReply(_ message: VoteReply, from node: NodeID, into ready: inout RaftReady) {
@@ -221,6 +226,11 @@ extension RaftCore {
             return
         }
         guard isCandidacyOpen, message.term == term, let position = configuration.position(of: node) else { return }
+        if message.lastIndex > .zero, log.term(at: message.lastIndex) == message.lastTerm,
+            !votes.hasAnswer(of: position)
+        {
+            voterLogEnds.append((node, message.lastIndex))
+        }
         recordVote(at: position, isGranted: message.isGranted, into: &ready)
     }
 

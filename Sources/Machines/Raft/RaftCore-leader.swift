@@ -141,6 +141,13 @@ extension RaftCore {
         isCandidacyOpen = false
         peers = []
         rebuildPeers()
+        // Without a probe, the no-op and the first commands share one round trip.
+        for (node, index) in voterLogEnds where index >= log.baseIndex {
+            guard let peer = peerIndex(node) else { continue }
+            peers[peer].next = index.next
+            peers[peer].startPipelining()
+        }
+        voterLogEnds = []
         transferTarget = nil
         confirmedRound = readRound
         setRole(.leader, into: &ready)

@@ -77,8 +77,12 @@ public struct RaftCore: Sendable {
     var refusedPreVote: RefusedPreVote?
     /// The replies to this node's vote requests in `term`. They count only while `isCandidacyOpen`.
     var votes = Ballot()
+    /// The voters of the current candidacy whose logs are a prefix of this one, with their last indices.
+    var voterLogEnds: [(node: NodeID, index: LogIndex)] = []
     /// Whether late votes can still elect this node in `term`, even if it has since begun another pre-vote round.
-    var isCandidacyOpen = false
+    package internal(set) var isCandidacyOpen = false
+    /// Whether a granted vote names this replica's last entry. Release 0.5.0 cannot read that.
+    package var reportsLogEnd = false
     /// Whether this node's election in `term` was started by a leadership transfer.
     package internal(set) var isTransferCandidacy = false
 

@@ -10,6 +10,7 @@ private enum MessageTag: UInt8 {
     case appendReply = 6
     case timeoutNow = 7
     case leaderGone = 8
+    case voteReplyWithLogEnd = 9
 }
 
 extension RaftMessage {
@@ -32,6 +33,11 @@ extension RaftMessage {
             writer.writeVarint(message.lastIndex.rawValue)
             writer.writeVarint(message.lastTerm.rawValue)
             writer.write(UInt8(message.isTransfer ? 1 : 0))
+        case .voteReply(let message) where message.lastIndex > .zero:
+            writer.write(MessageTag.voteReplyWithLogEnd.rawValue)
+            message.encodeFields(into: &writer)
+            writer.writeVarint(message.lastIndex.rawValue)
+            writer.writeVarint(message.lastTerm.rawValue)
         case .voteReply(let message):
             writer.write(MessageTag.voteReply.rawValue)
             message.encodeFields(into: &writer)
@@ -74,6 +80,11 @@ extension RaftMessage {
             self = .vote(Vote(term: term, lastIndex: lastIndex, lastTerm: lastTerm, isTransfer: isTransfer))
         case .voteReply:
             self = .voteReply(try VoteReply(fieldsFrom: &reader))
+        case .voteReplyWithLogEnd:
+            var reply = try VoteReply(fieldsFrom: &reader)
+            (reply.lastIndex, reply.lastTerm) = (try reader.readIndex(), try reader.readTerm())
+            guard reply.lastIndex > .zero else { throw .invalid("last index") }
+            self = .voteReply(reply)
         case .append:
             self = .append(try Append(fieldsFrom: &reader))
         case .appendReply:

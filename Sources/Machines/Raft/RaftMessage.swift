@@ -55,6 +55,9 @@ public struct VoteReply: Hashable, Sendable {
     /// The term asked for when a pre-vote is granted, else the sender's own term.
     public var term: Term
     public var isGranted: Bool
+    /// The voter's last entry, from which the winner can send at once. Zero if it is not reported.
+    public var lastIndex = LogIndex.zero
+    public var lastTerm = Term.zero
 
     public init(term: Term, isGranted: Bool) {
         self.term = term

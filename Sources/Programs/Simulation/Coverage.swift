@@ -179,6 +179,7 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case resumedTransaction = "staged transactions that were completed under a new leader"
     case discardedTransaction = "staged transactions that ended with their node"
     case abandonedCommit = "commits that completed after their client had left"
+    case reclaimedMessage = "messages taken from the consumers of a silent node"
 }
 
 package struct Coverage: Sendable {

@@ -49,6 +49,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "unrelated-route-refused", "topic-waits-after-pause", "partition-hidden", "waiting-node-counted",
         "announcement-kept", "stale-repeat-answered", "stale-memory-trusted", "old-count-trusted", "count-repeated",
         "stopped-node-witnesses", "minority-witnesses", "needed-node-spared", "rollback-forgotten", "stranger-leads",
+        "reclaimed-message-settled", "reclaimed-message-committed",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

@@ -6,9 +6,6 @@ extension RabbitMQKeys {
             keys: ["cluster_partition_handling*", "prevent_startup_if_node_was_reset"]),
         ignored("Warren has no mirrored queues", keys: ["mirroring_*", "log.mirroring.*"]),
         ignored(
-            "a new queue's leader is the declaring client's node, unless x-queue-leader-locator says otherwise",
-            keys: ["queue_master_locator", "queue_leader_locator"]),
-        ignored(
             "redeclaring a queue requires either its current type or no type", unless: "false",
             keys: ["quorum_queue.property_equivalence.*"]),
         ignored(

@@ -57,6 +57,7 @@ package struct ReportedSetting: Hashable, Sendable {
         prometheus.return_per_object_metrics prometheus.ssl.cacertfile prometheus.ssl.certfile prometheus.ssl.keyfile
         prometheus.ssl.port prometheus.ssl.verify prometheus.tcp.port
         prometheus.ssl.fail_if_no_peer_cert prometheus.ssl.ip prometheus.tcp.ip prometheus.tcp.listener proxy_protocol
+        queue_leader_locator queue_master_locator
         quorum_queue.initial_cluster_size scrub_interval scrub_rate segment_size session_max_per_connection shards
         ssl_cert_login_from ssl_options.cacertfile ssl_options.certfile ssl_options.ciphers.N ssl_options.depth
         ssl_options.fail_if_no_peer_cert ssl_options.keyfile ssl_options.verify ssl_options.versions.N

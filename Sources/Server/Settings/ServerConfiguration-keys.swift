@@ -19,6 +19,12 @@ extension ServerConfiguration {
 
     static let nonListKeys = parserTables.flatMap { Array($0.keys) }.sorted()
 
+    private static let leaderLocator: Parser = { configuration, value in
+        guard TopologyArguments.leaderLocators.contains(value) else { return "client-local or balanced" }
+        configuration.broker.queueDefaults.balancesLeaders = value != "client-local"
+        return nil
+    }
+
     static func parser(_ key: String) -> Parser? {
         for table in parserTables {
             if let parser = table[key] { return parser }
@@ -167,6 +173,8 @@ extension ServerConfiguration {
             configuration.broker.queueDefaults.type = type
             return nil
         },
+        "queue_leader_locator": leaderLocator,
+        "queue_master_locator": leaderLocator,
         "event_loops": number(\.broker.eventLoops, 1...GatewayID.limit),
         "adaptive_batching": { configuration, value in
             guard let isOn = flag(value) else { return "true or false" }
@@ -190,7 +198,10 @@ extension ServerConfiguration {
             return nil
         },
         "cluster.self_healing.concurrency": number(\.shard.healing.concurrency, 1...1_024),
-        "consumer_disconnected_timeout": milliseconds(\.shard.sessionExpiry, from: 1),
+        "consumer_disconnected_timeout": { configuration, value in
+            configuration.shard.reclaimsMessages = false
+            return milliseconds(\.shard.sessionExpiry, from: 1)(&configuration, value)
+        },
         "scrub_interval": milliseconds(\.storage.scrub.interval, from: 0),
         "scrub_rate": { configuration, value in
             guard case .absolute(let bytes) = ResourceLimit.absolute(value), 1 << 16...1 << 40 ~= bytes else {

@@ -55,6 +55,7 @@ enum MachineSeeds {
             $0.tick()
         },
         batch { $0.detachUnknown(ConsumerID(session: other, number: 2)) },
+        batch { $0.gatewayOverdue(NodeID(2)) },
         batch { $0.gatewayExpired(NodeID(2)) },
         batch {
             $0.session(session, firstSequence: 27, lowWater: 20)

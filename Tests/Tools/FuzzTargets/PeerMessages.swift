@@ -35,6 +35,8 @@ enum PeerMessages {
         case .metadataRequest, .metadataAnswer:
             let request = try? MetadataQueries.decodeQuery(content)
             promise(request == nil || content.count >= 16, "two numbers have their bytes")
+        case .electionRequest:
+            promise((try? LateLeaders.decode(content)) == nil || content.count >= 2, "a node has its bytes")
         case .absenceRequest, .absenceAnswer:
             let word = try? AbsenceDetector.decodeAbsence(content)
             promise(word == nil || content.count >= 3, "a node and a word have their bytes")

@@ -38,8 +38,8 @@ def install_tools(options: Options) -> None:
         (needs_all_clients(options) and is_root, "iptables iproute2 e2fsprogs"),
         # For the systemd unit, the Debian package, the LDAP backend and MQTT.js.
         (clients, "systemd dpkg-dev slapd nodejs node-mqtt"),
-        # The measurement is tested behind a load balancer.
-        (clients and is_root, "haproxy"),
+        # For the measurement behind a load balancer, and the manual's configuration of one.
+        ((clients or chaos) and is_root, "haproxy"),
         # A scanner looks at TLS, and system calls are made to fail.
         (clients and long, "testssl.sh strace"),
         # A node whose clock is wrong is one of the faults.

@@ -39,7 +39,8 @@ JOBS_BY_SOURCE = {
         "*-debian_package *-packaging *-pods *-chart* *-rabbitmq_commands",
     "Sources/Programs/warren/Serving/* Sources/Server/Settings/*":
         "*_settings *-configuration_faults *-misspelt_keys *-operators *-starting_anew",
-    "Sources/Server/Management/* Cluster/monitoring/*": "*monitoring *_routes *_listings *_management *-incidents",
+    "Sources/Server/Management/* Cluster/monitoring/*":
+        "*monitoring *_routes *_listings *_management *-incidents *-manual_haproxy",
     "Sources/Broker/Authentication/* Sources/Base/Networking/*":
         "*-ldap *-oauth2 *backend* *_login *-outgoing_* *-trust_store",
     "Sources/Broker/Links/*": "*-shovel* *-federation *-link_*",
@@ -52,7 +53,8 @@ JOBS_BY_SOURCE = {
     "Sources/*/Stream*": "*stream*",
     "Sources/Formats/Messages/*": "*-message_* *-large_messages",
     "Sources/Machines/Queue* Sources/Machines/QuorumQueue/* Sources/Clustering/QueueHost/*":
-        "*-work_queue* *-backlogs *-pausing *-retries *-scattered_reads *-large_transactions *-workers planted-*",
+        "*-work_queue* *-backlogs *-pausing *-retries *-scattered_reads *-large_transactions *-workers planted-* "
+        "*-held_jobs",
     "Sources/Machines/Raft/* Sources/Clustering/Replication/* Sources/Clustering/PeerLink/*":
         "*-leadership *-members *-minority *-recover *-many_queues *-transfers *-zone_* *-failover *-storm *-clocks "
         "*-reboots planted-*",

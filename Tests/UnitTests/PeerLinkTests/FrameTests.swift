@@ -104,7 +104,8 @@ func hexString(_ bytes: Bytes) -> String {
         let heartbeat = Heartbeat(
             node: NodeID(3), incarnation: Incarnation(9), sequence: 1 << 40, sentAt: Instant(nanoseconds: 77),
             pendingSyncTime: .milliseconds(5), loopStallTime: .seconds(2), digest: .max, frame: 1 << 33,
-            wall: WallTime(milliseconds: 1 << 41), failureTimeout: Interval(nanoseconds: 7))
+            wall: WallTime(milliseconds: 1 << 41), failureTimeout: Interval(nanoseconds: 7),
+            interval: Interval(nanoseconds: 9))
         let bytes = encoded(heartbeat).toArray()
         func decode(_ bytes: [UInt8]) throws(DecodingFailure) -> Heartbeat {
             try Bytes(bytes).withUnsafeBytes { buffer throws(DecodingFailure) in
@@ -114,11 +115,13 @@ func hexString(_ bytes: Bytes) -> String {
         }
         #expect(try decode(bytes) == heartbeat)
         #expect(try decode(bytes + [1, 2, 3]) == heartbeat)
-        for count in 0..<bytes.count {
+        // Release 0.5.0 announces no interval.
+        #expect(try decode(Array(bytes.dropLast(4))).interval == .zero)
+        for count in 0..<bytes.count where count != bytes.count - 4 {
             #expect(throws: DecodingFailure.truncated) { _ = try decode(Array(bytes[0..<count])) }
         }
         let start = "03000900000000000000000100004d00000000000000404b4c00000000000094357700000000ffffffffffffffff"
-        #expect(hexString(Bytes(bytes)) == start + "0000000002000000" + "0000000000020000" + "0700000000000000")
+        #expect(hexString(Bytes(bytes)) == start + "0000000002000000" + "0000000000020000" + "070000000000000009000000")
     }
 
     private func encoded(_ heartbeat: Heartbeat) -> Bytes {

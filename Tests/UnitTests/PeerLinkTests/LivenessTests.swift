@@ -328,6 +328,7 @@ struct Timeline {
                         #expect(silence >= .milliseconds(300))
                         #expect(timeline.now - lastBeat >= 300)
                     }
+                case .late: Issue.record("a peer that announces no interval is late")
                 case .stalled(let away): #expect(away >= .milliseconds(300))
                 }
             }

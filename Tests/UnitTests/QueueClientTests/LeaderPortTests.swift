@@ -104,6 +104,7 @@ private func describe(_ event: LeaderEvent) -> String {
         "s\(session) c\(consumer) skipped \(through) active \(isActive)"
     case .consumerGone(let session, let consumer): "s\(session) c\(consumer) gone"
     case .positions(let session, let consumer, let offset): "s\(session) c\(consumer) positions \(offset)"
+    case .reclaimed(let session, let consumer, let through): "s\(session) c\(consumer) reclaimed \(through)"
     case .recalled(let session, let numbers): "s\(session) recalled \(numbers)"
     case .held(let session, let consumer, let through): "s\(session) c\(consumer) held \(through)"
     }

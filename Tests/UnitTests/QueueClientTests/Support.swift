@@ -169,6 +169,7 @@ func describe(_ event: QueueClientEvent) -> String {
         "s\(session.number) c\(consumer) skipped \(through) active \(isActive)"
     case .consumerGone(let session, let consumer): "s\(session.number) c\(consumer) gone"
     case .positions(let session, let consumer, let offset): "s\(session.number) c\(consumer) positions \(offset)"
+    case .reclaimed(let session, let consumer, let through): "s\(session.number) c\(consumer) reclaimed \(through)"
     case .recalled(let session, let numbers): "s\(session.number) recalled \(numbers)"
     case .queueGone: "gone"
     }

@@ -174,7 +174,7 @@ final class ToyGateway {
         case .delivered(let id, let consumer, let first, let deliveryRecord, let bodies):
             delivered(id, consumer, first, deliveryRecord.redelivered, bodies, &ledger)
         case .sessionLost(let id, let loss): ledger.violations.append("\(id) lost: \(loss)")
-        case .status, .queueGone, .consumerGone, .positions, .creditStatus, .recalled:
+        case .status, .queueGone, .consumerGone, .positions, .creditStatus, .recalled, .reclaimed:
             ledger.violations.append("unexpected \(event)")
         }
     }

@@ -162,6 +162,12 @@ extension ReferenceModel {
         if let id = active, sessions[id.session]?.suspended == true {
             guard roundRobinOrder.contains(where: isEligible) else { return }
             active = nil
+            if version >= 9, messages.contains(where: { $0.holder == id }),
+                let next = sessions[id.session]?.consumers[id.number]?.next
+            {
+                sessions[id.session]?.consumers[id.number]?.reclaimedThrough = next - 1
+                effects.append(.reclaimed(id, through: next - 1))
+            }
             requeueFromLostConsumers { $0 == id }
         }
         while hasMessage() {

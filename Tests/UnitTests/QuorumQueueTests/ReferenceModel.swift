@@ -33,6 +33,7 @@ struct ReferenceModel {
         var takesDeadLetters = false
         var autoAck = false
         var next: UInt64 = 1
+        var reclaimedThrough: UInt64 = 0
         /// The highest delivery number that the consumer may receive; nil unless it uses credit.
         var creditLimit: UInt64?
         var blocked = BlockedDeadLetters()
@@ -356,6 +357,9 @@ struct ReferenceModel {
             sessions[id]?.consumers[number]?.prefetch = prefetch == 0 ? 2_000 : Int(prefetch)
             addToRoundRobin(ConsumerID(session: id, number: number))
         case .discard(let number, let numbers):
+            if numbers.lowerBound <= sessions[id]?.consumers[number]?.reclaimedThrough ?? 0 {
+                record(.reclaimed, id, sequence)
+            }
             let consumer = ConsumerID(session: id, number: number)
             release { numbers.contains($0.number) && $0.holder == consumer }
             let ids = messages.filter { numbers.contains($0.number) && $0.holder == consumer }
@@ -372,6 +376,9 @@ struct ReferenceModel {
             }
             released(consumer)
         case .settle(let number, let numbers):
+            if numbers.lowerBound <= sessions[id]?.consumers[number]?.reclaimedThrough ?? 0 {
+                record(.reclaimed, id, sequence)
+            }
             let consumer = ConsumerID(session: id, number: number)
             release { numbers.contains($0.number) && $0.holder == consumer }
             let before = messages.count

@@ -43,6 +43,7 @@ extension CommandEncoder {
         case .gatewayDown(let node): gatewayDown(node)
         case .gatewayUp(let node, let incarnation): gatewayUp(node, incarnation)
         case .gatewayExpired(let node): gatewayExpired(node)
+        case .gatewayOverdue(let node): gatewayOverdue(node)
         case .detachUnknown(let consumer): detachUnknown(consumer)
         case .tick: tick()
         case .configure(let rules, let index): configure(rules, asOf: index)

@@ -68,7 +68,7 @@ import Testing
     // MARK: RabbitMQ's files
 
     @Test(arguments: [
-        "cluster_partition_handling = pause_minority", "queue_master_locator = min-masters",
+        "cluster_partition_handling = pause_minority", "prevent_startup_if_node_was_reset = true",
         "collect_statistics_interval = 5000", "mirroring_sync_batch_size = 4096", "raft.wal_max_size_bytes = 64000000",
         "quorum_queue.commands_soft_limit = 64", "distribution.listener.port_range.min = 1", "net_ticktime = 60",
         "management.rates_mode = basic", "log.connection.level = debug", "prometheus.tcp.compress = true",

@@ -67,6 +67,23 @@ package final class Transaction {
             pendingCommit.end()
             answer(refusal)
         }
+        // Stored messages cannot be taken back, so first find out whether the deliveries are still this client's.
+        let doubtfulSessions = sessions(of: parts.filter { !$0.removedTagRanges.isEmpty }).filter(
+            \.mayHaveMissedReclaim)
+        guard !doubtfulSessions.isEmpty else { return sendUnderLease(parts, done) }
+        for session in doubtfulSessions { session.probe() }
+        QueueSession.whenCommitted(doubtfulSessions) {
+            if parts.allSatisfy({ !$0.channel.hasEnded }) { sendUnderLease(parts, done) }
+        }
+    }
+
+    /// The sessions to which the settlements go, without repeats.
+    private static func sessions(of parts: [Transaction]) -> [QueueSession] {
+        var seen: Set<ObjectIdentifier> = []
+        return parts.flatMap(\.settlementCommands).map(\.session).filter { seen.insert(ObjectIdentifier($0)).inserted }
+    }
+
+    private static func sendUnderLease(_ parts: [Transaction], _ done: @escaping (Refusal?) -> Void) {
         // Routes made without a lease are checked first. Acknowledgements sent with the messages cannot be undone.
         guard parts.contains(where: { !$0.unleasedRoutes.isEmpty }) else { return send(parts, done) }
         parts[0].channel.gateway.lease.whenHeld(for: parts[0].channel) { [channels = parts.map(\.channel)] in
@@ -78,9 +95,9 @@ package final class Transaction {
 
     private static func send(_ parts: [Transaction], _ done: @escaping (Refusal?) -> Void) {
         if let refusal = blockingReason(for: parts) { return done(refusal) }
-        let sessions = parts.flatMap(\.settlementCommands).map(\.session)
-        let replacedConsumers = { parts.reduce(0) { $0 + $1.channel.subscriptions.revoked.replacedConsumers } }
-        let replacedBefore = replacedConsumers()
+        let sessions = sessions(of: parts)
+        let lateSettlements = { parts.reduce(0) { $0 + $1.channel.subscriptions.revoked.lateSettlements } }
+        let lateBefore = lateSettlements()
         let namedQueues: [GroupID] = parts.flatMap { Array($0.channel.publisher.held.namedQueues) }
         var pendingParts = parts.count
         var isComplete = true
@@ -93,9 +110,8 @@ package final class Transaction {
                 let wouldLosePublish = parts.contains { !$0.removedTagRanges.isEmpty && $0.isAnyDeleted(namedQueues) }
                 guard isComplete, !wouldLosePublish else { return done(partialCommit) }
                 for part in parts { part.settle() }
-                var seenSessions: Set<ObjectIdentifier> = []
-                QueueSession.whenCommitted(sessions.filter { seenSessions.insert(ObjectIdentifier($0)).inserted }) {
-                    done(sessions.isEmpty || replacedConsumers() == replacedBefore ? nil : uncertainCommit)
+                QueueSession.whenCommitted(sessions) {
+                    done(sessions.isEmpty || lateSettlements() == lateBefore ? nil : uncertainCommit)
                 }
             }
         }

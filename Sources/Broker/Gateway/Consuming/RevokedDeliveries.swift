@@ -1,5 +1,5 @@
 /// The deliveries of a channel that were requeued while the client could still acknowledge them in a transaction: after
-/// a timeout, when their AMQP 1.0 link ended, or because the queue replaced their consumer. Such a transaction must not
+/// a timeout, when their AMQP 1.0 link ended, or because their node was silent. Such a transaction must not
 /// commit, because another consumer gets the same message.
 struct RevokedDeliveries {
     /// At this many ranges, the older half is forgotten.
@@ -8,7 +8,8 @@ struct RevokedDeliveries {
     private var tags = TagSet()
     /// Revoked tags up to this one may have been forgotten.
     private var forgottenThrough: UInt64 = 0
-    var replacedConsumers = 0
+    /// Increases whenever settlements in flight may have come too late.
+    var lateSettlements = 0
 
     var isEmpty: Bool { tags.isEmpty }
 

@@ -32,8 +32,13 @@ extension SubscriptionTable {
     /// Records that the queue has replaced this consumer with another and has requeued its messages.
     func noteReplaced(_ subscription: Subscription) {
         guard self[slot: subscription.slot] === subscription else { return }
-        revoked.replacedConsumers += 1
+        revoked.lateSettlements += 1
         revoked.insert(unacked.tags(of: subscription.slot))
+    }
+
+    /// Records that the queue has requeued the deliveries up to this number of the chosen subscriptions.
+    func noteReclaimed(through last: UInt64, of isChosen: (Subscription) -> Bool) {
+        revoked.insert(unacked.tags { slot, number in number <= last && self[slot: slot].map(isChosen) ?? false })
     }
 
     /// Called before the client requeues deliveries, so that an open transaction that acknowledges one cannot commit.

@@ -118,11 +118,12 @@ package struct UnackedRing: Sendable {
     }
 
     /// Returns the tags of a source's outstanding and held deliveries, in ascending order.
-    func tags(of source: UInt32) -> [UInt64] {
-        (0..<compactedItems.count).filter { compactedItems[$0].item.source & ~UnackedRing.held == source }.map {
-            compactedItems[$0].tag
-        }
-            + (0..<items.count).filter { items[$0].source & ~UnackedRing.held == source }.map { firstTag + UInt64($0) }
+    func tags(of source: UInt32) -> [UInt64] { tags { found, _ in found == source } }
+
+    func tags(where isIncluded: (_ source: UInt32, _ number: UInt64) -> Bool) -> [UInt64] {
+        func includes(_ item: Item) -> Bool { isIncluded(item.source & ~UnackedRing.held, item.number) }
+        return (0..<compactedItems.count).filter { includes(compactedItems[$0].item) }.map { compactedItems[$0].tag }
+            + (0..<items.count).filter { includes(items[$0]) }.map { firstTag + UInt64($0) }
     }
 
     package mutating func takeAll(_ emit: (_ source: UInt32, _ numbers: ClosedRange<UInt64>) -> Void) {

@@ -94,7 +94,7 @@ package final class GatewayLoops {
         case .tick, .nodeUp, .nodeDown, .peerLinkReset:
             sharePeers(with: event)
             fallthrough
-        case .leaderChanged, .leaderMessage:
+        case .leaderChanged, .leaderMessage, .votedFor, .nodeLate:
             main.receive(event)
             broadcast(.node(event))
         case .topologyStepped(let steps):

@@ -31,7 +31,7 @@ package enum ArgumentRule: Sendable {
         "x-dead-letter-routing-key": .name,
         "x-queue-mode": .text,
         "x-queue-type": .word(QueueType.allCases.map(\.rawValue)),
-        "x-queue-leader-locator": .word(["client-local", "balanced", "random", "least-leaders", "min-masters"]),
+        "x-queue-leader-locator": .word(TopologyArguments.leaderLocators),
         "x-dead-letter-strategy": .word(["at-most-once", "at-least-once"]),
         "x-overflow": .word(["drop-head", "reject-publish", "reject-publish-dlx"]),
         "x-delayed-retry-type": .word(["disabled", "all", "failed", "returned"]),

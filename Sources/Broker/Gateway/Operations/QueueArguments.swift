@@ -5,8 +5,6 @@ import Topology
 struct QueueArguments {
     var arguments: TopologyArguments
     var groupSize: Int?
-    /// `x-queue-leader-locator` asks for the node with the fewest leaders.
-    var isBalanced = false
     var deadLetterExchange: String?
     let isStream: Bool
     /// The queue is durable, neither exclusive nor auto-delete, and nothing names or implies a type.
@@ -60,7 +58,6 @@ struct QueueArguments {
             arguments = arguments.setting("x-queue-type", to: .string(defaultType.rawValue))
         }
         groupSize = table["x-quorum-initial-group-size"]?.integer.map { Int(clamping: $0) }
-        if let locator = table["x-queue-leader-locator"]?.text { isBalanced = locator != "client-local" }
     }
 
     /// Checks the arguments of message groups and delivery limits. An earlier release may have stored any value for

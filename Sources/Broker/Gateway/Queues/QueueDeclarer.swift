@@ -70,27 +70,25 @@ package final class QueueDeclarer {
                 "x-member-placement-tag has no effect: replicas are always spread by node_tags.az",
                 metadata: ["vhost": "\(vhost)", "queue": "\(request.name)"])
         }
+        var declaration = QueueDeclaration(
+            vhost: vhost, name: request.name, durable: request.durable, autoDelete: request.autoDelete,
+            arguments: arguments.arguments,
+            placement: .transient(owner: node.nodeID, incarnation: node.incarnation, connection: connection), user: user
+        )
+        declaration.wantsClassicDefaults = arguments.wantsClassicDefaults
+        guard !isNodeLocal(request) else { return declaration }
+        // Policies also decide where a queue is placed.
+        let settings = node.topology.effectiveArguments(ofNew: declaration)
+        let defaults = gateway.configuration.queueDefaults
+        let locators = [settings["queue-leader-locator"], settings["queue-master-locator"]]
+        let locator =
+            locators.first { value in TopologyArguments.leaderLocators.contains { value == .string($0) } } ?? nil
         // A placement that will not be used must not count as load.
         let placerBefore = placer
         defer { if node.topology.queue(request.name, vhost: vhost) != nil { placer = placerBefore } }
-        let placement =
-            isNodeLocal(request)
-            ? QueuePlacement.transient(owner: node.nodeID, incarnation: node.incarnation, connection: connection)
-            : placeQuorumQueue(
-                size: arguments.groupSize ?? gateway.configuration.queueDefaults.groupSize,
-                isBalanced: arguments.isBalanced,
-                ignoresLocalNode: ignoresLocalNode)
-        var declaration = QueueDeclaration(
-            vhost: vhost, name: request.name, durable: request.durable, autoDelete: request.autoDelete,
-            arguments: arguments.arguments, placement: placement, user: user)
-        declaration.wantsClassicDefaults = arguments.wantsClassicDefaults
-        guard arguments.isStream else { return declaration }
-        // Policies also decide where a stream is placed.
-        let settings = node.topology.effectiveArguments(ofNew: declaration)
-        placer = placerBefore
         declaration.placement = placeQuorumQueue(
-            size: streamReplicaCount(settings),
-            isBalanced: settings["queue-leader-locator"].map { $0 != .string("client-local") } ?? false,
+            size: arguments.isStream ? streamReplicaCount(settings) : arguments.groupSize ?? defaults.groupSize,
+            isBalanced: locator.map { $0 != .string("client-local") } ?? defaults.balancesLeaders,
             ignoresLocalNode: ignoresLocalNode)
         return declaration
     }

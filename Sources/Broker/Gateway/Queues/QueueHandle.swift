@@ -33,6 +33,8 @@ final class QueueHandle {
     private(set) var isStalled = false
     /// When a tick first saw sessions without a leader.
     var leaderlessSince: Instant?
+    /// Identifies the epoch and the failure for which an election was last requested.
+    var lastExpedited: UInt64?
     /// Nil until a close has to wait.
     private(set) var closes: PendingCloses?
     private var countRequests: [UInt64: CountRequest] = [:]
@@ -243,6 +245,8 @@ final class QueueHandle {
             delegates.removeValue(forKey: id.number)?.ended(.lost(loss))
         case .consumerGone(let id, let consumer): delegates[id.number]?.consumerGone(consumer)
         case .recalled(let id, let numbers): delegates[id.number]?.recalled(numbers)
+        case .reclaimed(let id, let consumer, let through):
+            delegates[id.number]?.reclaimed(from: consumer, through: through)
         case .status(let request, let ready, let unacknowledged, let consumers):
             countRequests.removeValue(forKey: request)?.answer(
                 .counts(QueueCounts(ready: ready, unacknowledged: unacknowledged, consumers: consumers)))

@@ -9,12 +9,17 @@ package final class QueueHandles {
     private unowned let gateway: GatewayLoop
     private(set) var byGroup: [GroupID: QueueHandle] = [:]
     private var spareEvents: [QueueClientEvent] = []
+    private var lateNodes: [NodeID] = []
+    /// Increases whenever a node becomes late or goes down.
+    private var failureCount: UInt64 = 0
 
     init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
     private var node: any BrokerNode { gateway.node }
 
-    private var sorted: [QueueHandle] { byGroup.values.sorted { $0.group < $1.group } }
+    private func sorted(where isIncluded: (QueueHandle) -> Bool) -> [QueueHandle] {
+        byGroup.values.filter(isIncluded).sorted { $0.group < $1.group }
+    }
 
     func handle(for group: GroupID) -> QueueHandle {
         if let existingHandle = byGroup[group] { return existingHandle }
@@ -30,9 +35,28 @@ package final class QueueHandles {
     /// queue is notified neither of a new leader nor of the old leader's return, so it must ask a member.
     private func redirectIfLeaderIsDown(_ handle: QueueHandle) {
         guard handle.client.needsRedirect(isUp: node.isUp) else { return }
-        node.wakeQueue(handle.group)
         let (member, _) = node.leader(of: handle.group)
         if let member, node.isUp(member) { handle.client.redirect(to: member) }
+    }
+
+    /// Whether the handle is attached to a leader that is not late.
+    func isInContact(_ handle: QueueHandle) -> Bool {
+        handle.client.isAttached && handle.client.leader.map(lateNodes.contains) == false
+    }
+
+    /// Asks for an election if a client waits for a leader that is unknown, down or late. Other queues are paced.
+    @inline(__always)
+    func expediteElectionIfNeeded(of handle: QueueHandle) {
+        if !handle.client.isAttached || !lateNodes.isEmpty { expediteElection(of: handle) }
+    }
+
+    private func expediteElection(of handle: QueueHandle) {
+        let occasion = handle.client.epoch + failureCount
+        guard handle.client.isAwaited, handle.lastExpedited != occasion,
+            handle.client.leader.map({ lateNodes.contains($0) || !node.isUp($0) }) ?? true
+        else { return }
+        handle.lastExpedited = occasion
+        node.expediteElection(of: handle.group)
     }
 
     /// Redirects the queue client to a member that may know the leader. Used on nodes without a replica of the queue.
@@ -103,6 +127,14 @@ package final class QueueHandles {
         handle.markDirty()
     }
 
+    /// Sends waiting commands ahead of the election's result, so that they share the new leader's first append.
+    func follow(candidate: NodeID, of group: GroupID, in term: Term) {
+        guard let handle = byGroup[group], handle.client.isAwaited,
+            handle.client.term < term || handle.client.leader == nil
+        else { return }
+        leaderChanged(group, node: candidate, term: term)
+    }
+
     func receive(_ message: LeaderMessage, group: GroupID, from node: NodeID) {
         guard let handle = byGroup[group] else { return }
         var events: [QueueClientEvent] = []
@@ -116,7 +148,7 @@ package final class QueueHandles {
     }
 
     func nodeUp(_ node: NodeID) {
-        for handle in sorted {
+        for handle in sorted(where: { _ in true }) {
             handle.client.nodeUp(node)
             handle.checkOwnerReachability()
             redirectIfLeaderIsDown(handle)
@@ -124,8 +156,23 @@ package final class QueueHandles {
         }
     }
 
+    func set(_ peer: NodeID, isLate: Bool) {
+        lateNodes.removeAll { $0 == peer }
+        guard isLate else { return }
+        lateNodes.append(peer)
+        failureCount += 1
+        for handle in sorted(where: { $0.client.leader == peer && $0.client.isAwaited }) {
+            expediteElection(of: handle)
+        }
+    }
+
+    func nodeDown(_ peer: NodeID) {
+        set(peer, isLate: false)
+        failureCount += 1
+    }
+
     func peerLinkReset(_ node: NodeID) {
-        for handle in sorted {
+        for handle in sorted(where: { $0.client.leader == node || $0.client.leader == nil }) {
             handle.client.peerLinkReset(node)
             redirectIfLeaderIsDown(handle)
             handle.markDirty()
@@ -134,18 +181,18 @@ package final class QueueHandles {
 
     func tick(now: Instant) {
         var idleHandles: [QueueHandle] = []
-        let dueHandles = byGroup.values.filter {
+        let dueHandles = sorted {
             $0.hasCountRequests || $0.client.needsTick || $0.client.isIdle || !$0.waiters.isEmpty
                 || $0.ownerMonitor?.spool != nil || $0.client.awaitsLeader != ($0.leaderlessSince != nil)
         }
-        for handle in dueHandles.sorted(by: { $0.group < $1.group }) {
+        for handle in dueHandles {
             handle.leaderlessSince = handle.client.awaitsLeader ? handle.leaderlessSince ?? now : nil
             if handle.hasCountRequests { handle.expireCounts(now: now) }
             handle.checkWaiters(now: now)
             handle.checkOwnerReachability()
             if handle.client.needsTick {
                 handle.client.tick(now: now) { [group = handle.group] in nextMember(of: group, after: $0) }
-                if handle.client.leader == nil { node.expediteElection(of: handle.group) }
+                handle.lastExpedited = nil
                 redirectIfLeaderIsDown(handle)
                 handle.markDirty()
             } else if handle.client.isIdle {

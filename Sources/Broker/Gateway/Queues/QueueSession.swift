@@ -33,6 +33,7 @@ final class QueueSession: QueueSessionDelegate {
     private struct PendingCallback {
         var sequence: UInt64
         var isForCommit: Bool
+        var issuedAt: Instant
         var answer: (Result) -> Void
     }
 
@@ -62,6 +63,8 @@ final class QueueSession: QueueSessionDelegate {
     /// The sequence number of the commit that staged publishes wait for: `.max` until it is sent, and 0 if there is
     /// none. The queue answers those publishes earlier, but has not stored them then.
     private var awaitedCommit: UInt64 = 0
+    /// When the last answered command with a callback was issued. The queue has heard this node since.
+    private var heardAt = Instant.zero
 
     init(handle: QueueHandle, channel: GatewayChannel, id: SessionID) {
         self.handle = handle
@@ -257,6 +260,19 @@ final class QueueSession: QueueSessionDelegate {
         commits.whenDone(done)
     }
 
+    /// Whether the queue may reclaim deliveries without this node knowing yet, as in a partition or just after a pause.
+    var mayHaveMissedReclaim: Bool {
+        let gateway = channel.gateway
+        return (!gateway.queues.isInContact(handle) || gateway.wasStalled(since: heardAt))
+            && gateway.node.topology.isEnabled(.reclaimedMessages)
+    }
+
+    /// Makes `whenCommitted` wait until this node knows of all reclaimed deliveries.
+    func probe() {
+        _ = handle.client.probe(id)
+        handle.markDirty()
+    }
+
     func get(autoAck: Bool, _ answer: @escaping (GetResult) -> Void) {
         hasIssuedGet = true
         // Pauses, delivery limits and the per-group limits of message groups do not apply to an operator.
@@ -307,7 +323,9 @@ final class QueueSession: QueueSessionDelegate {
     private func wait(for sequence: UInt64, isForCommit: Bool = false, _ answer: @escaping (Result) -> Void) {
         guard sequence != 0 else { return answer(.queueGone) }
         precondition(sequence >= pendingCallbacks.last?.sequence ?? 0, "waiters are answered in order")
-        pendingCallbacks.append(PendingCallback(sequence: sequence, isForCommit: isForCommit, answer: answer))
+        pendingCallbacks.append(
+            PendingCallback(sequence: sequence, isForCommit: isForCommit, issuedAt: channel.gateway.now, answer: answer)
+        )
         handle.markDirty()
     }
 
@@ -325,6 +343,7 @@ final class QueueSession: QueueSessionDelegate {
         while routingMarks.count > 1, routingMarks[1].first <= through, awaitedCommit == 0 { routingMarks.popFirst() }
         while let first = pendingCallbacks.first, first.sequence <= through {
             pendingCallbacks.popFirst()
+            heardAt = first.issuedAt
             first.answer(.done)
         }
     }
@@ -344,6 +363,10 @@ final class QueueSession: QueueSessionDelegate {
             if let tag = publishes.tag(of: sequence), !channel.gateway.planted(.forgetsRefusals) {
                 publisher.ledger.refuse(tag, .queueFull)
             }
+            return
+        }
+        if case .reclaimed = outcome {
+            if !channel.gateway.planted(.ignoresReclaims) { channel.subscriptions.revoked.lateSettlements += 1 }
             return
         }
         var others = Ring<PendingCallback>()
@@ -387,6 +410,11 @@ final class QueueSession: QueueSessionDelegate {
     }
 
     func consumerGone(_ consumer: UInt32) { consumers.removeValue(forKey: consumer)?.endedByQueue() }
+
+    func reclaimed(from consumer: UInt32, through number: UInt64) {
+        guard !channel.gateway.planted(.ignoresReclaims) else { return }
+        channel.subscriptions.noteReclaimed(through: number) { $0.session === self && $0.consumer == consumer }
+    }
 
     /// Confirms publishes from the spool. A shovel or federation link keeps waiting, because its source still has the
     /// messages. A commit that includes settlements or is staged keeps waiting too.

@@ -17,6 +17,8 @@ protocol QueueSessionDelegate: AnyObject {
     func consumerGone(_ consumer: UInt32)
     /// See `LeaderEvent.recalled`.
     func recalled(_ numbers: ClosedRange<UInt64>)
+    /// See `QueueClientEvent.reclaimed`.
+    func reclaimed(from consumer: UInt32, through number: UInt64)
     /// The queue is node-local, and its node has been unreachable for so long that clients should stop waiting.
     func ownerBecameUnreachable()
     /// The session has ended without being closed by its delegate. No further events follow.
@@ -30,6 +32,7 @@ extension QueueSessionDelegate {
     func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool) {}
     func consumerGone(_ consumer: UInt32) {}
     func recalled(_ numbers: ClosedRange<UInt64>) {}
+    func reclaimed(from consumer: UInt32, through number: UInt64) {}
     func ownerBecameUnreachable() {}
 }
 

@@ -85,7 +85,7 @@ package struct DefinitionsTransfer: Sendable {
         ].first { item[$0] != nil && comparable(item, $0) != comparable(existingItem, $0) }
     }
 
-    static func isMirroring(_ key: String) -> Bool { key.hasPrefix("ha-") || key == "queue-master-locator" }
+    static func isMirroring(_ key: String) -> Bool { key.hasPrefix("ha-") }
 
     private static func wantedItems(_ source: ClusterSnapshot, selection: Selection, user: String) -> [String: [JSON]] {
         func items(_ section: String) -> [JSON] {

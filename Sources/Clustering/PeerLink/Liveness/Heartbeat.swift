@@ -23,11 +23,13 @@ package struct Heartbeat: Hashable, Sendable {
     package var wall: WallTime
     /// The sender's `cluster.failure_timeout`.
     package var failureTimeout: Interval
+    /// The time until the sender's next heartbeat; zero from release 0.5.0.
+    package var interval: Interval
 
     package init(
         node: NodeID, incarnation: Incarnation, sequence: UInt64, sentAt: Instant, pendingSyncTime: Interval = .zero,
         loopStallTime: Interval = .zero, digest: UInt64 = 0, frame: UInt64 = 0,
-        wall: WallTime = .zero, failureTimeout: Interval = .zero
+        wall: WallTime = .zero, failureTimeout: Interval = .zero, interval: Interval = .zero
     ) {
         self.node = node
         self.incarnation = incarnation
@@ -39,6 +41,7 @@ package struct Heartbeat: Hashable, Sendable {
         self.frame = frame
         self.wall = wall
         self.failureTimeout = failureTimeout
+        self.interval = interval
     }
 
     package func encode(into writer: inout ByteWriter) {
@@ -52,6 +55,7 @@ package struct Heartbeat: Hashable, Sendable {
         writer.write(frame)
         writer.write(wall.milliseconds)
         writer.write(failureTimeout.nanoseconds)
+        writer.write(UInt32(clamping: interval.nanoseconds))
     }
 
     /// - Throws: `DecodingFailure` if a required field is missing.
@@ -66,5 +70,6 @@ package struct Heartbeat: Hashable, Sendable {
         frame = try reader.read(UInt64.self)
         wall = WallTime(milliseconds: try reader.read())
         failureTimeout = Interval(nanoseconds: try reader.read())
+        interval = reader.isAtEnd ? .zero : Interval(nanoseconds: UInt64(try reader.read(UInt32.self)))
     }
 }

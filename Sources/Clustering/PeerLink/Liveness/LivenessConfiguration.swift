@@ -2,7 +2,7 @@ package import Primitives
 
 /// The timing settings of the failure detector.
 package struct LivenessConfiguration: Hashable, Sendable {
-    /// The time between two heartbeats, and between two ticks of the failure detector.
+    /// The longest time between two heartbeats, and between two ticks of the failure detector.
     package var interval = Interval.milliseconds(25)
     package var minimumFailureTimeout = Interval.milliseconds(300)
     package var maximumFailureTimeout = Interval.seconds(1)
@@ -14,6 +14,11 @@ package struct LivenessConfiguration: Hashable, Sendable {
     package var ownPauseTolerance = Interval.milliseconds(50)
     /// How long a late heartbeat or a false suspicion keeps the failure timeout raised.
     package var memory = Interval.seconds(60)
+
+    /// The shortest silence after which a peer is late; see `Lateness`.
+    var lateTimeout: Interval { minimumFailureTimeout * 3 / 10 }
+    /// The time between two heartbeats of a node that has recently written to its log.
+    var busyInterval: Interval { min(lateTimeout / 4, interval) }
 
     /// The default of `cluster.failure_timeout`. It leaves a margin for packet loss, and for a container's CPU quota,
     /// which can stop a process for most of 100 ms.

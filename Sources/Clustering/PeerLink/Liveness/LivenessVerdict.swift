@@ -29,6 +29,8 @@ package enum LivenessVerdict: Hashable, Sendable {
     case up(NodeID, Incarnation)
     /// The node should lose its leaderships.
     case suspected(NodeID, SuspicionReason)
+    /// The node has become late, or has been heard again. Queues whose clients wait for it may elect another leader.
+    case late(NodeID, Bool)
     /// This node was paused for so long that other leaders may have been elected. It must give up or confirm its
     /// leaderships before it answers requests. No peer is suspected for being silent during the pause.
     case stalled(Interval)
@@ -47,15 +49,8 @@ extension LivenessVerdict {
         switch self {
         case .up(let node, _): "\(name(node)) is reachable"
         case .suspected(let node, let reason): "\(name(node)) is unreachable: \(reason)"
+        case .late(let node, let isLate): "\(name(node)) is \(isLate ? "late" : "no longer late")"
         case .stalled(let time): "this node was paused for \(time.nanoseconds / 1_000_000) ms"
-        }
-    }
-
-    /// Whether the change indicates a failure, and is therefore logged as a warning.
-    var isFault: Bool {
-        switch self {
-        case .up, .suspected(_, .neverHeard), .suspected(_, .stopping), .suspected(_, .newIncarnation): false
-        case .suspected, .stalled: true
         }
     }
 }

@@ -23,16 +23,24 @@ package struct NodeLiveness: Sendable {
         var ignoresGapsUntil = Instant.zero
         var window = HeartbeatGapWindow()
         var loopStall = LoopStallThreshold()
+        var lateness = Lateness()
     }
+
+    /// With more peers than this, heartbeats stay at the longer interval.
+    private static let busyPeerLimit = 8
 
     package let configuration: LivenessConfiguration
     /// Sorted by node.
     private var peers: [Peer] = []
     private var lastEventAt: Instant
+    /// The time between this node's heartbeats.
+    package private(set) var interval: Interval
+    private var lastFrame: (number: UInt64, at: Instant)?
 
     package init(configuration: LivenessConfiguration, nodes: [NodeID], now: Instant) {
         self.configuration = configuration
         self.lastEventAt = now
+        interval = configuration.interval
         for node in nodes { add(node, now: now) }
     }
 
@@ -71,12 +79,20 @@ package struct NodeLiveness: Sendable {
         return peer.window.threshold(now: now, configuration: configuration)
     }
 
+    /// Sets `interval` for the next heartbeat. It is short only while the log is in use, so that an idle node sleeps.
+    package mutating func chooseInterval(lastFrame number: UInt64, now: Instant) {
+        if lastFrame?.number != number { lastFrame = (number, now) }
+        let isBusy =
+            now - (lastFrame?.at ?? now) < configuration.memory && (1...Self.busyPeerLimit).contains(peers.count)
+        interval = isBusy ? configuration.busyInterval : configuration.interval
+    }
+
     /// Returns when `tick` is due: after one heartbeat interval, or sooner if a peer's timeout expires first.
     package mutating func nextDeadline(now: Instant) -> Instant {
-        var deadline = lastEventAt + configuration.interval
+        var deadline = lastEventAt + interval
         for index in peers.indices where peers[index].isPresumedAlive {
             let threshold = peers[index].window.threshold(now: now, configuration: configuration)
-            deadline = min(deadline, peers[index].lastHeard + threshold)
+            deadline = min(deadline, peers[index].lastHeard + threshold, peers[index].lateness.deadline)
         }
         return deadline
     }
@@ -93,6 +109,8 @@ package struct NodeLiveness: Sendable {
         peers[index].report = heartbeat
         peers[index].lastHeartbeat = now
         peers[index].lastHeard = now
+        if peers[index].lateness.isReported { verdicts.append(.late(heartbeat.node, false)) }
+        peers[index].lateness.heard(heartbeat, now: now, configuration: configuration)
         updateStatus(heartbeat, gap: gap, at: index, now: now, into: &verdicts)
     }
 
@@ -127,10 +145,11 @@ package struct NodeLiveness: Sendable {
         suspect(index, .stopping, into: &verdicts)
     }
 
-    /// Suspects the peers that have been silent for longer than their timeouts.
+    /// Reports the peers that are late, and suspects those that have been silent for longer than their timeouts.
     package mutating func tick(now: Instant, into verdicts: inout [LivenessVerdict]) {
         detectOwnPause(now: now, into: &verdicts)
         for index in peers.indices where peers[index].isPresumedAlive {
+            if peers[index].lateness.check(now: now) { verdicts.append(.late(peers[index].node, true)) }
             let silence = now - peers[index].lastHeard
             let threshold = peers[index].window.threshold(now: now, configuration: configuration)
             guard silence >= threshold else { continue }
@@ -144,6 +163,9 @@ package struct NodeLiveness: Sendable {
     private mutating func detectOwnPause(now: Instant, into verdicts: inout [LivenessVerdict]) {
         let elapsed = now - lastEventAt
         if now > lastEventAt { lastEventAt = now }
+        if elapsed > interval + configuration.busyInterval {
+            for index in peers.indices { peers[index].lateness.ownDelayEnded(now: now) }
+        }
         guard elapsed > configuration.interval + configuration.ownPauseTolerance else { return }
         for index in peers.indices {
             peers[index].lastHeard = now
@@ -172,6 +194,7 @@ package struct NodeLiveness: Sendable {
         _ incarnation: Incarnation, at index: Int, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
         let node = peers[index].node
+        if peers[index].lateness.isReported { verdicts.append(.late(node, false)) }
         peers[index] = Peer(node: node, status: .up(incarnation), incarnation: incarnation, lastHeard: now)
         verdicts.append(.up(node, incarnation))
     }

@@ -139,11 +139,15 @@ final class HeartbeatThread {
     }
 
     private func sendHeartbeats(now: Instant) {
-        nextHeartbeat = nextHeartbeat + configuration.liveness.interval
-        if nextHeartbeat <= now { nextHeartbeat = now + configuration.liveness.interval }
+        let lastFrame = service.sources.frame()
+        let interval = service.withShared { shared in
+            shared.liveness.chooseInterval(lastFrame: lastFrame, now: now)
+            return shared.liveness.interval
+        }
+        nextHeartbeat = nextHeartbeat + interval
+        if nextHeartbeat <= now { nextHeartbeat = now + interval }
         sequence += 1
         let pendingSyncTime = service.sources.pendingSyncTime(now)
-        let lastFrame = service.sources.frame()
         var loopStallTime = Interval.zero
         for index in loopWatches.indices { loopStallTime = max(loopStallTime, loopWatches[index].age(now: now)) }
         for index in peers.indices {
@@ -152,8 +156,9 @@ final class HeartbeatThread {
                 node: configuration.identity.node, incarnation: configuration.identity.incarnation,
                 sequence: sequence, sentAt: now, pendingSyncTime: pendingSyncTime, loopStallTime: loopStallTime,
                 digest: service.sources.digest(peers[index].node), frame: lastFrame,
-                wall: service.sources.wall(), failureTimeout: configuration.liveness.minimumFailureTimeout)
-            var payload = ByteWriter(capacity: 80)
+                wall: service.sources.wall(), failureTimeout: configuration.liveness.minimumFailureTimeout,
+                interval: interval)
+            var payload = ByteWriter(capacity: 96)
             heartbeat.encode(into: &payload)
             if !connection.send(PeerFrame(kind: .heartbeat, payload: payload.take())) {
                 connectionLost(connection, now: now)

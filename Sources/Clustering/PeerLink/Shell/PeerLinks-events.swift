@@ -133,14 +133,14 @@ extension PeerLinks: PeerConnectionOwner {
         let verdicts = heartbeats.takeVerdicts()
         if verdicts.isEmpty { return }
         for verdict in verdicts {
-            logger.log(level: verdict.isFault ? .warning : .info, "\(verdict.message(naming: name(of:)))")
+            logger.log(level: verdict.logLevel, "\(verdict.message(naming: name(of:)))")
         }
         delegate?.livenessChanged(verdicts)
         for verdict in verdicts {
             switch verdict {
             case .up(let node, let incarnation): nodeIsUp(node, incarnation)
             case .suspected(let node, _): closeIfStillSilent(of: node)
-            case .stalled: break
+            case .late, .stalled: break
             }
         }
     }
@@ -167,6 +167,16 @@ extension PeerLinks: PeerConnectionOwner {
             guard self.heartbeats.silence(of: node) >= limit else { return self.closeIfStillSilent(of: node) }
             self.close(index, .silent, closeReason: .closing)
             if let index = self.index(of: node) { self.dial(index) }
+        }
+    }
+}
+
+extension LivenessVerdict {
+    fileprivate var logLevel: Logger.Level {
+        switch self {
+        case .late: .debug
+        case .up, .suspected(_, .neverHeard), .suspected(_, .stopping), .suspected(_, .newIncarnation): .info
+        case .suspected, .stalled: .warning
         }
     }
 }

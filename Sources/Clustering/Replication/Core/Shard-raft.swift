@@ -40,6 +40,12 @@ extension Shard {
         if let state = hardState {
             write(.hardState(group: replica.group, term: state.term, vote: state.vote), of: replica)
             barriers.add(.hardState(replica.group, state))
+            // A candidate of release 0.5.0 would refuse the commands that follow the vote.
+            if let vote = state.vote, replica.raft.leader == nil, topology.isEnabled(.fastElections),
+                !replica.isSoleVoter
+            {
+                output.votes.append((replica.group, vote, state.term))
+            }
         }
         if let from = ready.truncateFrom { truncate(replica, from: from) }
         if let range = ready.persist { recordConfigurations(in: incoming, range, replica) }
@@ -167,6 +173,8 @@ extension Shard {
     // MARK: Roles
 
     private func roleChanged(_ replica: Replica, to role: RaftRole) {
+        // Let the machine pass on or refuse what it was holding for a candidacy.
+        enqueue(replica)
         if role == .preCandidate { reports.note(.preVoteRequested(replica.raft.term.next), of: replica, at: now) }
         if role == .candidate {
             reports.note(.voteRequested(replica.raft.term), of: replica, at: now)
@@ -344,14 +352,15 @@ extension Shard {
         } else if let candidate = LogEnd(ofCandidate: message),
             !trustEnforcer.allowsLeader(of: replica, endingAt: candidate)
         {
-            return replica.knownLeader == nil ? campaigns.received(message, from: node, replica) : ()
+            return campaigns.received(message, from: node, replica)
         }
+        if case .vote = message { replica.raft.reportsLogEnd = topology.isEnabled(.fastElections) }
         let configurations = Shard.configurations(in: entries).map {
             IndexedConfiguration(index: $0.index, configuration: replica.configuration(of: $0.descriptor))
         }
         step(replica, incoming: entries) { $0.receive(message, from: node, configurations: configurations, into: &$1) }
         if case .appendReply(let reply) = message, !reply.mayVote { membership.noteVoteless(node, replica) }
-        if replica.knownLeader == nil { campaigns.received(message, from: node, replica) }
+        campaigns.received(message, from: node, replica)
     }
 
     /// Decodes a Raft message and the entries that follow it, which must match the append's header.

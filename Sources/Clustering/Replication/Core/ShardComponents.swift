@@ -21,6 +21,7 @@ final class ShardComponents {
     let lossRecovery: LossRecovery
     let idle: IdleReplicas
     let campaigns: CampaignScheduler
+    let lateLeaders: LateLeaders
     let balancer: LeadershipBalancer
     let leaders: LeaderDirectory
     let absences: AbsenceDetector
@@ -54,6 +55,7 @@ final class ShardComponents {
         lossRecovery = LossRecovery(shard)
         idle = IdleReplicas(shard)
         campaigns = CampaignScheduler(shard)
+        lateLeaders = LateLeaders(shard)
         balancer = LeadershipBalancer(shard)
         leaders = LeaderDirectory(shard)
         absences = AbsenceDetector(shard)
@@ -100,6 +102,7 @@ extension Shard {
     package var lossRecovery: LossRecovery { components.lossRecovery }
     package var idle: IdleReplicas { components.idle }
     package var campaigns: CampaignScheduler { components.campaigns }
+    package var lateLeaders: LateLeaders { components.lateLeaders }
     package var balancer: LeadershipBalancer { components.balancer }
     package var leaders: LeaderDirectory { components.leaders }
     package var healer: ReplicaHealer { components.healer }

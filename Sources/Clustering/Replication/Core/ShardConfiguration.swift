@@ -55,6 +55,8 @@ package struct ShardConfiguration: Sendable {
     /// A silent node's sessions are closed, and its node-local queues deleted, after this time
     /// (`consumer_disconnected_timeout`).
     package var sessionExpiry = Interval.seconds(60)
+    /// Whether other consumers get a silent node's messages earlier. A configured `sessionExpiry` turns this off.
+    package var reclaimsMessages = true
     /// A silent node's MQTT clients count as disconnected after this time. A node that has closed its connections also
     /// counts as gone after this time, if there is no third node to confirm that its process has ended.
     package var lossDelay = Interval.seconds(3)

@@ -37,6 +37,8 @@ package struct ShardOutput: Sendable {
     /// Payloads for peers; those of one peer are in order.
     package var payloads: [(to: NodeID, payload: Bytes)] = []
     package var leaderChanges: [(group: GroupID, leader: NodeID?, term: Term)] = []
+    /// The votes of this node's replicas, including those for themselves.
+    package var votes: [(group: GroupID, candidate: NodeID, term: Term)] = []
     /// The results of the metadata commands that the local replica applied.
     package var topologyApplied: [TopologyApplied] = []
     /// The new versions of the metadata, for the workers and the event loops.
@@ -65,7 +67,7 @@ package struct ShardOutput: Sendable {
     package init() {}
 
     package var isEmpty: Bool {
-        records.isEmpty && payloads.isEmpty && leaderChanges.isEmpty
+        records.isEmpty && payloads.isEmpty && leaderChanges.isEmpty && votes.isEmpty
             && topologyApplied.isEmpty && topologyExpired.isEmpty && gatewayMessages.isEmpty && reads.isEmpty
             && snapshotWork.isEmpty && releases.isEmpty && events.isEmpty
             && metadataAnswers.isEmpty && metadataSyncRequests.isEmpty && serviceOutputs.isEmpty

@@ -16,6 +16,8 @@ package enum NodeEvent: Sendable {
     case tick(Instant)
     case nodeUp(NodeID)
     case nodeDown(NodeID)
+    /// See `LivenessVerdict.late`.
+    case nodeLate(NodeID, Bool)
     /// The peer link to a node is closed, and messages in flight are lost.
     case peerLinkReset(NodeID)
     /// The peer link to a node can take more data again.

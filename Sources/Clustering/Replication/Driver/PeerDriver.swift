@@ -233,6 +233,9 @@ package final class PeerDriver: PeerLinksDelegate {
                 shard.reports.elections.note(.suspected(peer, reason, silence: silence), of: nil, at: now)
                 shard.nodeSuspected(peer, hasEnded: reason.indicatesExit, now: now)
                 node.delegate?.observe(.nodeDown(peer))
+            case .late(let peer, let isLate):
+                shard.lateLeaders.set(peer, isLate: isLate, silence: links?.silence(of: peer) ?? .zero, now: now)
+                node.delegate?.observe(.nodeLate(peer, isLate))
             case .stalled(let time):
                 shard.journal.note(.stoodStill(time), at: now)
                 shard.nodeStalled(for: time, now: now)

@@ -113,6 +113,7 @@ package final class CountExchange {
         }
         let previous = received.updateValue(report, forKey: peer)
         if !hasExchanged || previous?.flags != report.flags || report.count > known + 1 { needsReview = true }
+        shard.balancer.set(peer, isDraining: report.flags.contains(.isStopping))
         shard.verifier.review()
     }
 

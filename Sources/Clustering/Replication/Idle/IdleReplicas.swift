@@ -21,10 +21,14 @@ package final class IdleReplicas {
     private var lastNumber: UInt64 = 0
     /// The next position of the background pass, which cycles through the groups until the event log is empty.
     private var position = (round: 0, group: GroupID.topology)
-    private(set) var nextDeadline = Instant.distantFuture
+    private var nextVisit = Instant.distantFuture
+    /// The replicas that only their recent traffic keeps in use.
+    private var coolingGroups = DeadlineQueue<GroupID>()
     private var isRecovering = false
 
     init(_ shard: Shard) { self.shard = shard }
+
+    var nextDeadline: Instant { min(nextVisit, coolingGroups.next) }
 
     /// Whether the shard has so many replicas that they can become idle.
     var isEnabled: Bool { shard.replicas.count > shard.configuration.sweepLimit }
@@ -50,11 +54,11 @@ package final class IdleReplicas {
     func record(_ event: ReplicaEvent) {
         guard !isEmpty else { return }
         // Delay the background pass, so that the groups in use hold their elections first.
-        if eventLog.isEmpty { nextDeadline = shard.now + shard.configuration.startDelay }
+        if eventLog.isEmpty { nextVisit = shard.now + shard.configuration.startDelay }
         let groups = shard.replicas.count * shard.configuration.shards
         if case .linkUp(_, isNewProcess: true, _) = event, groups > 4_096 {
             // Give a restarted peer time to replay the declarations of all queues. It cannot serve before that.
-            nextDeadline = max(nextDeadline, shard.now + .microseconds(40) * UInt64(groups))
+            nextVisit = max(nextVisit, shard.now + .microseconds(40) * UInt64(groups))
         }
         lastNumber += 1
         eventLog.removeAll { $0.event == event }
@@ -101,7 +105,9 @@ package final class IdleReplicas {
 
     func makeIdleIfUnused(_ replica: Replica) {
         guard !replica.workFlags.isIdle, isEnabled, canBecomeIdle(replica) else { return }
-        markIdle(replica, after: lastNumber)
+        guard replica.isBusy(at: shard.now) else { return markIdle(replica, after: lastNumber) }
+        if !replica.workFlags.isCoolingDown { coolingGroups.insert(replica.group, at: replica.busyUntil) }
+        replica.workFlags.isCoolingDown = true
     }
 
     /// Makes a newly restored replica idle. Returns false if the replica must look for its leader now instead.
@@ -121,7 +127,7 @@ package final class IdleReplicas {
 
     private func canBecomeIdle(_ replica: Replica) -> Bool {
         guard !replica.workFlags.isActive, !replica.workFlags.isQueued, replica.group != .topology,
-            let machine = replica.machine, !machine.hasClients, !machine.isUrgent, machine.nextTimeout == nil,
+            let machine = replica.machine, !machine.hasWorkInProgress, !machine.isUrgent, machine.nextTimeout == nil,
             !replica.hasPending, replica.applied == replica.raft.commit, replica.reads.isEmpty,
             !replica.reception.isActive, replica.damaged.isEmpty, !replica.election.isExpedited
         else { return false }
@@ -138,11 +144,16 @@ package final class IdleReplicas {
     // MARK: The background pass
 
     func runTimers() {
-        guard nextDeadline <= shard.now else { return }
+        while let group = coolingGroups.pop(due: shard.now) {
+            guard let replica = shard.replicas[group] else { continue }
+            replica.workFlags.isCoolingDown = false
+            makeIdleIfUnused(replica)
+        }
+        guard nextVisit <= shard.now else { return }
         // A visit can cause an election or a catch-up on every member, which costs far more than the visit itself.
         for _ in 0..<max(shard.configuration.sweepLimit / 4, min(shard.configuration.sweepLimit, 2), 1) { visitNext() }
         eventLog.removeAll { [position] in $0.end <= position }
-        nextDeadline = eventLog.isEmpty ? .distantFuture : shard.now + shard.configuration.sweepInterval
+        nextVisit = eventLog.isEmpty ? .distantFuture : shard.now + shard.configuration.sweepInterval
         reportRecovery()
     }
 

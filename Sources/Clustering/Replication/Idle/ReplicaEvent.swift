@@ -9,6 +9,8 @@ enum ReplicaEvent: Equatable {
     case linkDown(NodeID)
     case nodeUp(NodeID, isNewProcess: Bool)
     case suspected(NodeID)
+    /// A peer's process has certainly ended.
+    case ended(NodeID)
     /// A peer's heartbeats disagree with this node about which groups the peer leads, and the peer link is down.
     case leadershipDigestMismatch(NodeID)
     case stalled
@@ -32,7 +34,9 @@ enum ReplicaEvent: Equatable {
         case .linkUp(let peer, _, _), .linkDown(let peer), .nodeUp(let peer, _), .suspected(let peer),
             .leadershipDigestMismatch(let peer):
             peer != ignored
-        case .announcementDue, .leadershipReturnDue, .connectivityDiffers, .campaignsAllowed, .directoryReplaced: false
+        case .announcementDue, .leadershipReturnDue, .connectivityDiffers, .campaignsAllowed, .directoryReplaced,
+            .ended:
+            false
         }
     }
 
@@ -58,6 +62,7 @@ enum ReplicaEvent: Equatable {
             if replica.isLeader { replica.machine?.peerChanged(peer, .returned) }
             shard.membership.reconcileIfNeeded(replica)
         case .suspected(let peer): Self.suspect(peer, replica, shard)
+        case .ended(let peer): if replica.isLeader { replica.machine?.peerChanged(peer, .ended) }
         case .leadershipDigestMismatch(let peer): if replica.knownLeader == peer { shard.leaderSuspected(replica) }
         case .stalled: if replica.isLeader && !replica.isSoleVoter { shard.step(replica) { $0.quorumLost(into: &$1) } }
         case .announcementDue(let peer): shard.leaders.announce([replica], to: peer)

@@ -18,8 +18,8 @@ protocol CampaignSchedulerHost: ShardContext {
 
 /// Decides when the replicas without a leader ask for votes.
 ///
-/// If more groups lack a leader than may campaign at once, the shard is in a *mass election*. Groups with clients then
-/// go first, idle groups use only some of the election slots, and no unanswered request is repeated.
+/// If more groups lack a leader than may campaign at once, the shard is in a *mass election*. Busy groups and those for
+/// which a client waits then go first, idle ones use only some of the slots, and no unanswered request is repeated.
 package final class CampaignScheduler {
     /// How long a draining node, or a former leader with a corrupt entry, delays its campaign so that others can win.
     private static let yieldDelay = Interval.seconds(1)
@@ -85,7 +85,9 @@ package final class CampaignScheduler {
         {
             return schedule(replica, campaignAfter: Self.yieldDelay)
         }
-        let rank = min(UInt64(replica.raft.successorRank), UInt64(replica.descriptor.members.count))
+        // Two survivors need no turns, because their pre-votes break the tie.
+        let skipsTurn = shard.now < replica.election.skipsTurnUntil || replica.quorum == 2 && isUrgent(replica)
+        let rank = skipsTurn ? 0 : min(UInt64(replica.raft.successorRank), UInt64(replica.descriptor.members.count))
         // A replica that is still replaying its log lets the others campaign first. The target of a leadership transfer
         // also waits, because it has just asked for votes.
         let isWaiting = replica.isCatchingUp || replica.raft.role == .candidate
@@ -171,7 +173,7 @@ package final class CampaignScheduler {
         }
     }
 
-    private func isUrgent(_ replica: Replica) -> Bool { replica.election.isExpedited || replica.hasClients }
+    private func isUrgent(_ replica: Replica) -> Bool { replica.election.isExpedited || replica.isBusy(at: shard.now) }
 
     /// Whether this node should campaign first: it is the preferred leader, or next in line if that is unreachable.
     /// Electing the preferred leader now saves a leadership transfer later.
@@ -246,16 +248,40 @@ package final class CampaignScheduler {
         guard replica.knownLeader == nil, !replica.election.isExpedited else { return }
         replica.election.isExpedited = true
         if !isOverdue && dueReplica(group) != nil { urgentGroups.append(group) }
+        if replica.quorum == 2 { reconsiderTurn(replica) }
     }
 
-    /// Adjusts the campaign schedule of a leaderless group after Raft has handled an election message.
+    /// Adjusts the campaign schedule after Raft has handled a message.
+    @inline(__always)
     func received(_ message: RaftMessage, from node: NodeID, _ replica: Replica) {
-        switch message {
-        case .preVote(let request):
-            // A candidate with an older log cannot get this vote but may have clients waiting, so campaign here sooner.
+        if case .preVote(let request) = message {
             if (request.lastTerm, request.lastIndex) < (replica.raft.lastTerm, replica.raft.lastIndex) {
-                expedite(replica.group)
+                refusedOlderLog(replica)
             }
+        } else if replica.knownLeader == nil {
+            receivedWithoutLeader(message, from: node, replica)
+        }
+    }
+
+    /// That candidate cannot win, and may have clients waiting. So this replica does not wait for its turn.
+    private func refusedOlderLog(_ replica: Replica) {
+        replica.election.skipsTurnUntil = shard.now + shard.configuration.campaignRetry
+        guard replica.knownLeader == nil else { return }
+        expedite(replica.group)
+        reconsiderTurn(replica)
+    }
+
+    /// Schedules the first campaign after the loss of a leader again, unless the replica has voted since.
+    private func reconsiderTurn(_ replica: Replica) {
+        let election = replica.election
+        guard election.lastLeader != nil, election.attempts == 0, election.roundBegan == nil, replica.damaged.isEmpty,
+            let due = election.campaignAt, due > shard.now
+        else { return }
+        scheduleAfterLeaderLoss(replica)
+    }
+
+    private func receivedWithoutLeader(_ message: RaftMessage, from node: NodeID, _ replica: Replica) {
+        switch message {
         case .vote(let request) where request.term == replica.raft.term && replica.raft.vote == node:
             // After granting a vote, postpone this replica's own campaign so that the candidate has time to win.
             replica.election.roundBegan = shard.now

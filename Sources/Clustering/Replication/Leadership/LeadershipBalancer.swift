@@ -41,6 +41,10 @@ package final class LeadershipBalancer {
     private var unscannedGroups: ArraySlice<GroupID> = []
     /// The transfers whose elections are under way.
     private var transfers = ActiveCampaigns()
+    private var transferCount = 0
+    /// The `transferCount` at which each peer was last given a leadership.
+    private var lastTurn = NodeMap<Int>()
+    private var drainingPeers: Set<NodeID> = []
     /// Whether the node is being drained: it hands its leaderships over, and leads only if no other node can.
     package private(set) var isDraining = false
 
@@ -96,24 +100,31 @@ package final class LeadershipBalancer {
         replica.raft.progress(of: follower)?.mayLead ?? false
     }
 
-    /// Returns the best voter to take over. Prefers caught-up voters, then better connectivity, then the longest log.
+    /// Returns the best voter to take over. Prefers voters that stay, then caught-up ones, then better connectivity.
+    /// Equally good voters take turns, so that a node's leaderships spread.
     ///
     /// - Parameter target: the group's future members, if only they may be chosen.
     func bestSuccessor(of replica: Replica, among target: GroupDescriptor? = nil) -> NodeID? {
         let candidates = shard.reachableVoters(of: replica).filter { voter in
             mayLead(voter, replica) && target.map { $0.member(voter) != nil } ?? true
         }
-        let caughtUp = candidates.filter { shard.membership.hasCaughtUp($0, replica) }
-        return (caughtUp.isEmpty ? candidates : caughtUp).max {
-            (connectivity.extraReachableNodes(of: $0), replica.match(of: $0), $1)
-                < (connectivity.extraReachableNodes(of: $1), replica.match(of: $1), $0)
+        func merit(_ voter: NodeID) -> (Int, Int, Int, LogIndex) {
+            let isCaughtUp = shard.membership.hasCaughtUp(voter, replica)
+            return (
+                drainingPeers.contains(voter) ? 0 : 1, isCaughtUp ? 1 : 0, connectivity.extraReachableNodes(of: voter),
+                isCaughtUp ? .zero : replica.match(of: voter)
+            )
         }
+        guard let best = candidates.map(merit).max(by: <) else { return nil }
+        return candidates.filter { merit($0) == best }.min { lastTurn[$0] ?? 0 < lastTurn[$1] ?? 0 }
     }
 
     /// Starts to transfer a leadership. The replica keeps leading if the transfer times out.
     func transfer(_ replica: Replica, to successor: NodeID) {
         invariant(replica.isLeader && successor != shard.node, "only a leader transfers, and only to another node")
         guard replica.leadership?.transferEndsAt == nil else { return }
+        transferCount += 1
+        lastTurn[successor] = transferCount
         replica.leadership?.transferEndsAt = shard.now + ShardConfiguration.transferLimit
         shard.step(replica) { _ = $0.transfer(to: successor, into: &$1) }
         shard.activate(replica)
@@ -191,6 +202,13 @@ package final class LeadershipBalancer {
         replica.leadership?.awaitsSuccessor = isWaiting
         if isWaiting { shard.scheduleSweep(replica) }
         if let successor { transfer(replica, to: successor) }
+    }
+
+    /// Records whether a peer is drained or stopping, so that no leadership returns to it.
+    func set(_ peer: NodeID, isDraining: Bool) {
+        guard drainingPeers.contains(peer) != isDraining else { return }
+        drainingPeers.formSymmetricDifference([peer])
+        shard.workers.enqueue(.task { $0.balancer.set(peer, isDraining: isDraining) })
     }
 
     /// Ends the draining. The leaderships stay where they are until `reclaimLeaderships(now:)`.
@@ -331,7 +349,7 @@ package final class LeadershipBalancer {
     /// Whether this node leads a queue whose preferred leader is the given reachable voter.
     private func isPreferred(_ peer: NodeID, by replica: Replica) -> Bool {
         replica.isLeader && shard.topology.queue(group: replica.group)?.preferredLeader == peer
-            && shard.reachableVoters(of: replica).contains(peer)
+            && !drainingPeers.contains(peer) && shard.reachableVoters(of: replica).contains(peer)
     }
 
     /// Whether the preferred leader could take over at once, and is connected to at least as many nodes as this node.
@@ -381,6 +399,7 @@ package final class LeadershipBalancer {
     }
 
     func peerLinkDown(_ peer: NodeID) {
+        drainingPeers.remove(peer)
         connectivity.forget(peer)
         updateConnectivity()
     }

@@ -17,8 +17,10 @@ package protocol HostedMachine: AnyObject {
     var isUrgent: Bool { get }
     /// Whether nodes without a replica send requests to the leader, and so have to be told who leads.
     var servesOtherNodes: Bool { get }
-    /// Whether clients may be using the group. When many groups need a new leader, such groups go first.
+    /// Whether clients may be using the group.
     var hasClients: Bool { get }
+    /// Whether a node's failure can hold up clients that send nothing, so that the replica must learn of it at once.
+    var hasWorkInProgress: Bool { get }
 
     func apply(_ entry: Entry, now: Instant)
     /// Replaces the state by that of a snapshot, which has the type that the state machine's service registered.
@@ -90,6 +92,7 @@ extension HostedMachine {
     package var isUrgent: Bool { false }
     package var servesOtherNodes: Bool { false }
     package var hasClients: Bool { true }
+    package var hasWorkInProgress: Bool { hasClients }
     package var mayPropose: Bool { true }
 
     package func pinsLog() -> Bool { false }

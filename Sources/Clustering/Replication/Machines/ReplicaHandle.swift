@@ -25,6 +25,8 @@ package final class ReplicaHandle {
     package var leaderSince: Instant? { replica.leadership?.since }
     /// Whether this replica leads and has applied everything that was committed before its term.
     package var isServing: Bool { replica.isServing }
+    /// When the replica began to ask for votes; nil unless it may still win.
+    package var candidateSince: Instant? { replica.raft.isCandidacyOpen ? replica.election.campaignedAt : nil }
     /// Whether the replica is still applying the entries that it found on disk at start.
     package var isReplaying: Bool { replica.isCatchingUp }
     package var applied: LogIndex { replica.applied }

@@ -57,6 +57,8 @@ package enum PeerMessageKind: UInt8, Sendable {
     case workerConnection = 23
     /// A `CountReport`, with which nodes witness each other after a reboot.
     case counts = 24
+    /// A client waits for the group, and the sender finds its leader late: u16 node ID. See `LateLeaders`.
+    case electionRequest = 25
 
     /// The kind of the `MachineService` that receives the message; nil if the shard handles it.
     var groupKind: GroupKind? { self == .client || self == .leader || self == .leaderToLoop ? .queue : nil }

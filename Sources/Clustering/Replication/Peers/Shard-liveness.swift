@@ -91,8 +91,7 @@ extension Shard {
     func nodeEnded(_ node: NodeID) {
         workers.enqueue(.nodeEnded(node))
         peers[node]?.apply(.endConfirmed, now: now)
-        // Idle replicas have no sessions to close.
-        for replica in idle.inUse where replica.isLeader { replica.machine?.peerChanged(node, .ended) }
+        idle.broadcast(.ended(node))
     }
 
     /// A peer's data directory was rolled back. Its earlier acknowledgements no longer count, including those that are
@@ -113,7 +112,7 @@ extension Shard {
             if replica.peers.contains(peer) { step(replica) { $0.setPaused(peer, isBackedUp, into: &$1) } }
             if !isBackedUp { enqueue(replica) }
             // Let the sweep check whether the replica can become idle now that the backpressure has ended.
-            if !isBackedUp && idle.isEnabled && !replica.hasClients { scheduleSweep(replica) }
+            if !isBackedUp && idle.isEnabled { scheduleSweep(replica) }
         }
     }
 

@@ -32,6 +32,7 @@ extension Shard {
             break
         case .storeHistories: try startHistories.receive(startHistories: content, from: node)
         case .counts: try counts.receive(counts: content, from: node)
+        case .electionRequest: try lateLeaders.receive(electionRequest: content, group: group)
         case .raft: try received(raft: content, group: group, from: node)
         case .client, .leader, .leaderToLoop:
             try kind.groupKind.flatMap { service(for: $0) }?.receive(kind, content, group: group, from: node)

@@ -146,6 +146,9 @@ final class Replica {
     var hasPending: Bool { !(leadership?.pending.isEmpty ?? true) }
     var knownLeader: NodeID? { election.leader }
     var hasClients: Bool { machine?.hasClients ?? false }
+    /// When a group with clients stops counting as busy, unless it gets another entry.
+    var busyUntil: Instant { election.lastActivity + .seconds(1) }
+    func isBusy(at now: Instant) -> Bool { now < busyUntil && hasClients }
     var quorum: Int { raft.configuration.quorum }
 
     /// The durable entries that are not applied yet, as a list of at most one range.
@@ -213,6 +216,8 @@ struct Election {
     var attempts = 0
     /// Whether a client or another member is waiting for this replica's campaign.
     var isExpedited = false
+    /// Until when this replica would campaign regardless of its rank, because an earlier candidate's log is shorter.
+    var skipsTurnUntil = Instant.zero
     /// When this replica last campaigned or voted; nil once it knows the leader.
     var roundBegan: Instant?
 }
@@ -226,6 +231,8 @@ struct WorkListFlags {
     var awaitsReconciliation = false
     /// Whether node events reach the replica late; see `IdleReplicas`.
     var isIdle = false
+    /// Whether `IdleReplicas` will check the replica again once it is no longer busy.
+    var isCoolingDown = false
     /// While the replica is idle: the number of the last event that was delivered to it.
     var lastEvent: UInt64 = 0
     /// When the state machine's next timeout is due.

@@ -243,6 +243,7 @@ package final class WorkerShard {
         shard.requests = []
         report.output.shard = shard.number
         report.output.leaderChanges = tick.leaderChanges
+        report.output.votes = tick.votes
         report.output.gatewayMessages = tick.gatewayMessages
         report.byteCount = tick.gatewayMessages.reduce(0) { $0 + $1.payload.count }
         report.output.events = tick.events

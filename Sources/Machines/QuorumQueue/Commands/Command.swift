@@ -54,6 +54,7 @@ enum CommandTag: UInt8 {
     case stageSettlements = 45
     case commit = 46
     case setClockLead = 55
+    case gatewayOverdue = 56
 }
 
 /// The reason why a message is requeued.
@@ -139,6 +140,8 @@ public enum Command: Hashable, Sendable {
     case gatewayDown(NodeID)
     case gatewayUp(NodeID, Incarnation)
     case gatewayExpired(NodeID)
+    /// Lets other consumers take the messages of a node's suspended sessions. Requires `queue_rules_9`.
+    case gatewayOverdue(NodeID)
     case detachUnknown(ConsumerID)
     case tick
     /// Applies the queue's arguments and policies as of a metadata log index, unless the queue has newer ones.
@@ -169,7 +172,7 @@ public enum Command: Hashable, Sendable {
     public var isLeaderOnly: Bool {
         switch self {
         case .gatewayDown, .gatewayUp, .gatewayExpired, .detachUnknown, .tick, .configure, .upgrade, .sealUnused,
-            .leaderStream, .setClockLead, .forgetKeys, .forgetGaps:
+            .leaderStream, .setClockLead, .forgetKeys, .forgetGaps, .gatewayOverdue:
             true
         default: false
         }

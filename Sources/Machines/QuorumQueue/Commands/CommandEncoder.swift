@@ -308,6 +308,12 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.write(incarnation.rawValue)
     }
 
+    /// Leader only: lets other consumers take the messages of a node's suspended sessions.
+    public mutating func gatewayOverdue(_ node: NodeID) {
+        beginLeaderCommand(.gatewayOverdue)
+        headers.write(node.rawValue)
+    }
+
     /// Leader only: closes the suspended sessions of a node that has been unreachable for too long.
     public mutating func gatewayExpired(_ node: NodeID) {
         beginLeaderCommand(.gatewayExpired)

@@ -64,6 +64,7 @@ public struct CommandReader {
         case .gatewayUp:
             let node = NodeID(try reader.read())
             return .gatewayUp(node, Incarnation(try reader.read()))
+        case .gatewayOverdue: return .gatewayOverdue(NodeID(try reader.read()))
         case .gatewayExpired: return .gatewayExpired(NodeID(try reader.read()))
         case .detachUnknown: return .detachUnknown(try ConsumerID(decoding: &reader))
         case .tick: return .tick

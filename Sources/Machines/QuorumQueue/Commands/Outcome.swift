@@ -25,6 +25,8 @@ public enum Outcome: Hashable, Sendable {
     case floor(DeadLetterFloor)
     /// The number that the next dead letter will get; 0 if the queue assigns none.
     case nextNumber(UInt64)
+    /// A settlement named a delivery that the queue had reclaimed. The other deliveries were settled.
+    case reclaimed
 }
 
 public enum RejectReason: UInt8, Hashable, Sendable {
@@ -55,7 +57,7 @@ extension Outcome {
     /// Writes a tag (u8) and the fields, with reasons as u8 and numbers as varints: 1 rejected(reason), 2
     /// purged(count), 3 getEmpty, 4 got(number, remaining), 5 consumerRefused(reason), 6 sealed(ready), 7 inUse(ready,
     /// others, consumers), 8 shown(count, remaining), 9 drained(through, ready), 10 edited(mask),
-    /// 11 moving(number), 12 floor(epoch, time, number), 20 nextNumber(number).
+    /// 11 moving(number), 12 floor(epoch, time, number), 20 nextNumber(number), 21 reclaimed.
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .rejected(let reason):
@@ -96,6 +98,8 @@ extension Outcome {
         case .nextNumber(let number):
             writer.write(UInt8(20))
             writer.writeVarint(number)
+        case .reclaimed:
+            writer.write(UInt8(21))
         case .inUse(let ready, let others, let consumers):
             writer.write(UInt8(7))
             writer.writeVarint(ready)
@@ -130,6 +134,7 @@ extension Outcome {
         case 11: self = .moving(number: try reader.readVarint())
         case 12: self = .floor(try DeadLetterFloor(decoding: &reader))
         case 20: self = .nextNumber(try reader.readVarint())
+        case 21: self = .reclaimed
         default: throw .invalid("outcome")
         }
     }

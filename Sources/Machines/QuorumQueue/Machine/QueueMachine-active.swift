@@ -4,7 +4,7 @@ import Primitives
 // A *slot* is a consumer's index in `consumers`. A consumer is *suspended* while its node is unreachable.
 extension QueueMachine {
     mutating func serveSingleActiveConsumer(into effects: inout [QueueEffect]) {
-        replaceSuspendedConsumer()
+        replaceSuspendedConsumer(into: &effects)
         while hasMessage(), let slot = chooseActiveConsumer(), consumers[slot].credit > 0, !isOutranked(slot) {
             // A single active consumer must get messages in order, so delivery stops while one waits for a retry.
             guard backlog.delayed.backOffCount == 0 else { break }
@@ -21,11 +21,14 @@ extension QueueMachine {
 
     /// Deactivates the single active consumer if its node is unreachable and another consumer can take over. Its
     /// unsettled messages are requeued first, to preserve message order.
-    private mutating func replaceSuspendedConsumer() {
+    private mutating func replaceSuspendedConsumer(into effects: inout [QueueEffect]) {
         guard let slot = activeSlot, consumers[slot].isSuspended,
             rotation.levels.contains(where: { containsEligibleConsumer($0) })
         else { return }
         activeSlot = nil
+        if behaviour.recordsReclaims && consumers[slot].unsettled.count > 0 {
+            recordReclaim(from: slot, through: consumers[slot].nextNumber - 1, into: &effects)
+        }
         takeFromLostConsumer(from: slot)
         requeueFromLostConsumers()
     }

@@ -18,6 +18,9 @@ extension QueueMachine {
             }
         case .settle(let number, let numbers):
             guard let slot = sessions[index].slot(of: number) else { break }
+            if numbers.lowerBound <= consumers[slot].reclaimedThrough {
+                reportLateSettlement(at: index, sequence: sequence, into: &effects)
+            }
             if consumers[slot].lookahead == Lookahead() {
                 settle(slot, numbers)
             } else {
@@ -28,6 +31,9 @@ extension QueueMachine {
                 consumers[slot].lookahead.limit = UInt16(min(limit, Lookahead.largestLimit))
             }
         case .discard(let number, let numbers):
+            if removesReclaimed(command, at: index) {
+                reportLateSettlement(at: index, sequence: sequence, into: &effects)
+            }
             if let slot = sessions[index].slot(of: number) { discard(slot, numbers) }
         case .return(let number, let numbers, .lost):
             if let slot = sessions[index].slot(of: number) {

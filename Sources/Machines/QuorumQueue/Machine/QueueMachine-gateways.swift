@@ -1,12 +1,13 @@
 import Primitives
 
-// Leader-only commands. `gatewayDown`, `gatewayUp` and `gatewayExpired` report on a node that has client sessions.
+// Leader-only commands. Those whose names begin with `gateway` report on a node that has client sessions.
 extension QueueMachine {
     mutating func apply(leaderCommand command: Command, of entry: Entry, into effects: inout [QueueEffect]) {
         switch command {
         case .gatewayDown(let node): suspendSessions(node)
         case .gatewayUp(let node, let incarnation):
             if raiseIncarnation(of: node, to: incarnation, into: &effects) { resumeSessions(node) }
+        case .gatewayOverdue(let node): markOverdue(node)
         case .gatewayExpired(let node):
             closeSessions(of: node, into: &effects) { $0.isSuspended }
         case .detachUnknown(let id): detachUnknown(id)
@@ -48,7 +49,7 @@ extension QueueMachine {
 
     private mutating func resumeSessions(_ node: NodeID) {
         for index in sessionIndices(of: node) where sessions[index].isSuspended {
-            sessions[index].isSuspended = false
+            (sessions[index].isSuspended, sessions[index].isOverdue) = (false, false)
             for consumer in sessions[index].consumers {
                 consumers[Int(consumer.slot)].isSuspended = false
                 addToRotation(Int(consumer.slot))

@@ -80,7 +80,11 @@ extension QueueMachine {
         guard session.lastApplied >= 1 && session.lastApplied < 1 << 63 else { throw .invalid("sequence") }
         session.lowWater = try reader.readVarint()
         guard session.lowWater <= session.lastApplied else { throw .invalid("low-water mark") }
-        session.isSuspended = try reader.readFlags(below: 2) != 0
+        let flags = try reader.readFlags(below: 8)
+        (session.isSuspended, session.isOverdue) = (flags & 1 != 0, flags & 2 != 0)
+        guard session.isSuspended || !session.isOverdue else { throw .invalid("overdue session") }
+        if session.isOverdue { rotation.mayHaveOverdueSession = true }
+        var hasReclaims = false
         var sequence = session.lowWater
         for _ in 0..<(try reader.readCount(ofSize: 2)) {
             let sequenceDelta = try reader.readVarint()
@@ -92,13 +96,21 @@ extension QueueMachine {
                 Session.RecordedOutcome(sequence: sequence, outcome: try Outcome(decoding: &reader)))
         }
         for _ in 0..<(try reader.readCount(ofSize: 3)) {
-            let consumer = try restoreConsumer(of: session, &reader)
+            var consumer = try restoreConsumer(of: session, &reader)
+            if flags & 4 != 0 { consumer.reclaimedThrough = try reader.readVarint() }
+            guard consumer.reclaimedThrough < consumer.nextNumber else { throw .invalid("reclaimed delivery") }
+            if consumer.reclaimedThrough > 0 {
+                hasReclaims = true
+            } else if !consumer.isAttached && consumer.id.number != 0 && consumer.unsettled.count == 0 {
+                throw .invalid("consumer without a purpose")
+            }
             if let last = session.consumers.last, last.number >= consumer.id.number {
                 throw .invalid("order of consumers")
             }
             session.consumers.append(Session.Consumer(number: consumer.id.number, slot: UInt32(consumers.count)))
             try addRestoredConsumer(consumer)
         }
+        guard hasReclaims == (flags & 4 != 0) else { throw .invalid("reclaimed delivery") }
         sessions.append(session)
     }
 
@@ -151,9 +163,6 @@ extension QueueMachine {
         consumer.nextNumber = try reader.readVarint()
         guard consumer.nextNumber >= 1 && consumer.nextNumber <= 1 << 62 else { throw .invalid("delivery number") }
         try decoder.restoreUnsettled(of: &consumer, &reader)
-        guard consumer.isAttached || id.number == 0 || consumer.unsettled.count > 0 else {
-            throw .invalid("consumer without a purpose")
-        }
         return consumer
     }
 

@@ -53,8 +53,13 @@ extension QueueMachine {
     mutating func commit(messages: Int, in context: CommandContext, at index: Int, into effects: inout [QueueEffect]) {
         let transaction = takeStagedTransaction(of: context.id) ?? StagedTransaction(session: context.id)
         let sequence = context.sequence - 1
+        let settlements = (transaction.settlements ?? []).withUnsafeBytes { headers in
+            var reader = CommandReader(headers)
+            return Array(AnyIterator { try? reader.next() })
+        }
         // A sender whose session was replaced during the commit has staged only the later messages in this one.
-        guard transaction.messageCount == messages else {
+        guard transaction.messageCount == messages, !settlements.contains(where: { removesReclaimed($0, at: index) })
+        else {
             return record(.rejected(.full), at: index, sequence: sequence, into: &effects)
         }
         let outcome =
@@ -62,12 +67,7 @@ extension QueueMachine {
         record(outcome, at: index, sequence: sequence, into: &effects)
         for part in transaction.parts { enqueue(part, in: context, at: index, into: &effects) }
         guard outcome == TransactionPart.admitted else { return }
-        transaction.settlements?.withUnsafeBytes { headers in
-            var reader = CommandReader(headers)
-            while let command = try? reader.next() {
-                apply(session: command, at: index, sequence: sequence, into: &effects)
-            }
-        }
+        for command in settlements { apply(session: command, at: index, sequence: sequence, into: &effects) }
     }
 
     private mutating func demand(of transaction: StagedTransaction) -> TransactionDemand {

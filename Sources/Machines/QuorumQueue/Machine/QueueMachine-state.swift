@@ -59,7 +59,9 @@ extension QueueMachine {
         session.id.encode(into: &writer)
         writer.writeVarint(session.lastApplied)
         writer.writeVarint(session.lowWater)
-        writer.write((session.isSuspended ? 1 : 0) as UInt8)
+        let hasReclaims = session.consumers.contains { consumers[Int($0.slot)].reclaimedThrough > 0 }
+        let suspension: UInt8 = session.isOverdue ? 3 : session.isSuspended ? 1 : 0
+        writer.write(suspension | (hasReclaims ? 4 : 0))
         writer.writeVarint(UInt64(session.outcomes.count))
         var last = session.lowWater
         for recordedOutcome in session.outcomes {
@@ -68,7 +70,10 @@ extension QueueMachine {
             recordedOutcome.outcome.encode(into: &writer)
         }
         writer.writeVarint(UInt64(session.consumers.count))
-        for sessionConsumer in session.consumers { encode(consumers[Int(sessionConsumer.slot)], into: &writer) }
+        for sessionConsumer in session.consumers {
+            encode(consumers[Int(sessionConsumer.slot)], into: &writer)
+            if hasReclaims { writer.writeVarint(consumers[Int(sessionConsumer.slot)].reclaimedThrough) }
+        }
     }
 
     /// Writes a consumer to the snapshot, without the state that can be derived from its session and its options.

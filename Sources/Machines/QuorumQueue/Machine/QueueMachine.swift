@@ -131,6 +131,7 @@ public struct QueueMachine: Sendable {
         entry.headers.withUnsafeBytes { apply($0, of: entry, into: &effects) }
         for report in scratch.pendingConfirmations { effects.append(.applied(report.session, through: report.through)) }
         scratch.pendingConfirmations.removeAll(keepingCapacity: scratch.pendingConfirmations.capacity <= 64)
+        if rotation.mayHaveOverdueSession { reclaimOverdueMessages(into: &effects) }
         deliverAndEnforceLimits(into: &effects)
         if deadLetterNumbers.next == 0 && behaviour.numbersDeadLetters { deadLetterNumbers.skip(at: entry, time: time) }
         while serveDeadLetters(into: &effects) { deliverAndEnforceLimits(into: &effects) }

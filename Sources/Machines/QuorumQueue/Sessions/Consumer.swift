@@ -14,6 +14,8 @@ struct Consumer: Sendable {
     var poisonCandidate: UInt64 = 0
     /// The consumer gets no messages before this wall time in milliseconds; 0 unless it is paused.
     var pausedUntil: UInt64 = 0
+    /// The deliveries up to this number that the consumer had not settled were requeued while its node was unreachable.
+    var reclaimedThrough: UInt64 = 0
     /// False once the consumer is cancelled, and always false for the `basic.get` pseudo-consumer.
     var isAttached: Bool
     var isSuspended = false

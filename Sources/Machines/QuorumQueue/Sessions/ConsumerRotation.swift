@@ -17,6 +17,8 @@ struct ConsumerRotation: Sendable {
     var throttle = Throttle()
     /// The consumer that has messages reserved for speculative delivery (`Lookahead`). Derived, and not in snapshots.
     var reservingSlot: Int?
+    /// False if no session is overdue. Derived, and not in snapshots.
+    var mayHaveOverdueSession = false
 
     mutating func recordPause(until time: UInt64) {
         if time != 0 { nextResume = min(nextResume, time) }

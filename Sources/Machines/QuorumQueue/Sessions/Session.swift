@@ -24,6 +24,8 @@ struct Session: Sendable {
     var consumers: [Consumer] = []
     /// Whether the node that opened the session is unreachable, so that its consumers get no deliveries.
     var isSuspended = false
+    /// Whether the session has been suspended for so long that other consumers may take its messages.
+    var isOverdue = false
     /// The last log entry with a command of this session. With `confirmationIndex`, it ensures that the client gets one
     /// confirmation per log entry, not one per command.
     var lastCommandEntry = LogIndex.zero

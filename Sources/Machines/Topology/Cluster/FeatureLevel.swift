@@ -67,6 +67,8 @@ extension ClusterFeature {
     package static var announcedStops: ClusterFeature { .replicatedAutoDelete }
     package static var streamConsumerQueries: ClusterFeature { .replicatedAutoDelete }
     package static var witnesses: ClusterFeature { .consistentBackups }
+    package static var reclaimedMessages: ClusterFeature { .largeTransactions }
+    package static var fastElections: ClusterFeature { .consistentBackups }
 }
 
 extension Topology {

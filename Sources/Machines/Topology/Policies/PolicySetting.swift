@@ -145,8 +145,11 @@ extension PolicySetting {
             name: "overflow", values: .words(["drop-head", "reject-publish", "reject-publish-dlx"]),
             noun: "overflow value", argumentMerging: .second, operatorPolicyMerging: .second),
         PolicySetting(
-            name: "queue-leader-locator", values: .words(["client-local", "balanced", "random", "least-leaders"]),
+            name: "queue-leader-locator", values: .words(TopologyArguments.leaderLocators),
             noun: "queue leader locator value"),
+        PolicySetting(
+            name: "queue-master-locator", values: .words(TopologyArguments.leaderLocators),
+            noun: "queue master locator value"),
         PolicySetting(name: "queue-mode", values: .words(["default", "lazy"]), noun: "queue-mode value"),
         PolicySetting(
             name: "queue-version", values: .integers(1...2), noun: "queue-version value", operatorPolicyMerging: .second
@@ -196,12 +199,17 @@ extension PolicySetting {
     /// A policy with one of these applies only to streams.
     static let onlyForStreams = foreignToQuorumQueues.intersection(foreignToClassicQueues)
     /// Other queues ignore these, but take the rest of the policy.
-    static let effectiveOnlyForStreams: Set<String> = ["queue-leader-locator", "stream-filter-size-bytes"]
+    static let effectiveOnlyForStreams: Set<String> = ["stream-filter-size-bytes"]
 
     /// Settings that are accepted because RabbitMQ has them, and that change nothing here.
     static let ineffective: Set<String> = [
         "max-in-memory-bytes", "max-in-memory-length", "queue-mode", "queue-version", "target-group-size",
     ]
+}
+
+extension TopologyArguments {
+    /// RabbitMQ's values of a leader locator, old and new. All but the first mean the same.
+    package static let leaderLocators = ["client-local", "balanced", "random", "least-leaders", "min-masters"]
 }
 
 extension TopologyValue {

@@ -105,6 +105,7 @@ extension PlantedBug {
         case .keyCeilingNotSent: "memory"
         case .transitNotSaved: BackupScenarios.invariant
         case .spooledForEachQueue: ClientScenarios.spoolInvariant
+        case .reclaimedMessageSettled, .reclaimedMessageCommitted: FreezeScenarios.reclaimInvariant
         case .commitAbandoned: ClientScenarios.commitInvariant
         case .transactionTorn: TransactionScenarios.invariant
         case .unrelatedRouteRefused: RefusalCheck.invariant

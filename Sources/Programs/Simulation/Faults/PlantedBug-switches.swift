@@ -184,6 +184,7 @@ extension PlantedBug {
         case .unroutableJobDropped: .dropsUnroutableJobs
         case .keyCeilingNotSent: .keepsKeyCeilingToItself
         case .spooledForEachQueue: .spoolsEachCopy
+        case .reclaimedMessageCommitted: .ignoresReclaims
         case .commitAbandoned: .abandonsCommits
         case .transactionTorn: .stagesNoTransactions
         case .streamNotDelayed: .delaysNothingForStreams
@@ -218,6 +219,7 @@ extension PlantedBug {
         case .allLettersRecalled: .recallsAllLetters
         case .floorPassesBlocked: .floorPassesBlockedLetters
         case .letterInTransitMoved: .recallsLettersInTransit
+        case .reclaimedMessageSettled: .settlesReclaimed
         case .lateCopyStored: .acceptsReplacedForwarders
         default: nil
         }

@@ -312,4 +312,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case rollbackForgotten = "rollback-forgotten"
     /// After a forced recovery, a new directory campaigns in a group that lists only the node's lost one.
     case strangerLeads = "stranger-leads"
+    /// A node that returns from a pause settles a message that another consumer has by then.
+    case reclaimedMessageSettled = "reclaimed-message-settled"
+    /// A transaction commits although another consumer has a message that it acknowledges.
+    case reclaimedMessageCommitted = "reclaimed-message-committed"
 }

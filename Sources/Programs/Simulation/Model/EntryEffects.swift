@@ -15,15 +15,16 @@ struct EntryEffects {
     var refused: Set<CommandID> = []
     var activeSessions: Set<SessionID> = []
     var closed: [SessionID] = []
+    var reclaims: [(consumer: ConsumerID, through: UInt64)] = []
     /// The deliveries in the middle of the entry, each with the number of gets and drains before it.
     var early: [(answers: Int, delivery: Delivery)] = []
     var answersDone = 0
     /// The number of early deliveries that the model has applied, and that the queue has made by the current command.
     var earlyDone = 0
     var earlyLimit = Int.max
-    /// The messages that each edit has changed, as a mask.
     /// The late copies of dead letters that the queue has refused because their forwarder was replaced.
     var superseded: Set<CommandID> = []
+    /// The messages that each edit has changed, as a mask.
     var edits: [CommandID: UInt64] = [:]
     var moveNumbers: [CommandID: UInt64] = [:]
     var deliveries: [Delivery] = []
@@ -58,6 +59,7 @@ struct EntryEffects {
                 guard sequence > applied[session] ?? 0 else { break }
                 drains[CommandID(session: session, sequence: sequence)] = (through, ready)
             case .activity(let id, let isActive): activity.append((id, isActive))
+            case .reclaimed(let id, let through): reclaims.append((id, through))
             case .sessionClosed(let session): closed.append(session)
             case .applied(let session, _): activeSessions.insert(session)
             case .deliver(let delivery) where delivery.consumer.number == 0 && delivery.deliveryRecord.death != nil:

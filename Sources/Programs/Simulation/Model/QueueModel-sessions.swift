@@ -55,7 +55,9 @@ extension QueueModel {
         case .gatewayUp(let node, let incarnation):
             if raiseIncarnation(node, to: incarnation, &closed) {
                 suspended = suspended.filter { $0.gateway.node != node }
+                overdue.formIntersection(suspended)
             }
+        case .gatewayOverdue(let node): overdue.formUnion(suspended.filter { $0.gateway.node == node })
         case .gatewayExpired(let node): closeReportedSessions(&closed) { $0.gateway.node == node }
         case .detachUnknown(let consumer): fail("consumers", "\(consumer) was unknown")
         case .configure(let rules, let index):
@@ -191,6 +193,20 @@ extension QueueModel {
         else { return }
         requeueRemaining(by: id)
         active = ActiveConsumer()
+    }
+
+    /// Requeues what the queue has reclaimed from an unreachable consumer, and checks that it had the right to.
+    mutating func reclaim(from id: ConsumerID, through last: UInt64) {
+        let capacity = consumers.filter { canTakeOver($0, $1) }.values.reduce(0) { $0 + $1.capacity }
+        let positions = removeHeld(1...last, from: id)
+        guard !positions.isEmpty else { return }
+        if !overdue.contains(id.session) || positions.count > capacity
+            || positions.contains(where: { live[$0].map { $0.group != 0 || $0.expiry <= time } ?? true })
+        {
+            fail("held messages stay", "\(id) lost \(positions.count) messages, and others can take \(capacity)")
+        }
+        records.reclaimed.formUnion(positions.compactMap { live[$0]?.stamp.message })
+        for position in positions { requeue(position, .unused, until: machine.time) }
     }
 
     private func canTakeOver(_ id: ConsumerID, _ consumer: Consumer) -> Bool {

@@ -95,6 +95,8 @@ struct QueueModel {
     var receivers: [UInt64: [Receiver]] = [:]
     var sessions: [SessionID: UInt64] = [:]
     var suspended: Set<SessionID> = []
+    /// The suspended sessions whose messages other consumers may take.
+    var overdue: Set<SessionID> = []
     var staged: [SessionID: StagedRecords] = [:]
     var consumers: [ConsumerID: Consumer] = [:]
     /// Consumers of a session, in order of their first use.
@@ -265,6 +267,7 @@ struct QueueModel {
             fail(invariant, "\(delivery.consumer) was given \(delivery.index), which is not allowed")
         }
         replaceSuspendedActive()
+        for (consumer, last) in entryEffects.reclaims { reclaim(from: consumer, through: last) }
         for delivery in entryEffects.deliveries { deliver(delivery, isLast: true) }
         applyActivity(entryEffects.activity)
         if hasRules { reconcile() }

@@ -46,6 +46,7 @@ extension SimulatedProcess {
                 mostStalledLoop?.run { [unowned self] in loopTime.probeAnswered() }
             }
         }
+        liveness.chooseInterval(lastFrame: lastFrame, now: now)
         let loopStallTime = loopTime.age(now: now)
         for peer in peers {
             guard let stream = stream(to: peer) else { continue }
@@ -53,7 +54,7 @@ extension SimulatedProcess {
                 node: node, incarnation: shard.incarnation, sequence: heartbeats.sequence, sentAt: now,
                 pendingSyncTime: writer.writeBegan.map { now - $0 } ?? .zero, loopStallTime: loopStallTime,
                 digest: publishedDigests[peer] ?? 0,
-                frame: lastFrame, wall: wall)
+                frame: lastFrame, wall: wall, interval: liveness.interval)
             simulation.network.send(from: node, over: stream) { [identity] receiver in
                 receiver.receive(heartbeat, from: identity, over: stream)
             }
@@ -67,7 +68,7 @@ extension SimulatedProcess {
                 simulation.network.close(link, by: link.end(of: self))
             }
         }
-        thread(after: simulation.options.liveness.interval) { [unowned self] in sendHeartbeats() }
+        thread(after: liveness.interval) { [unowned self] in sendHeartbeats() }
     }
 
     /// Returns the connection to a peer. It dials a new one if the peer has closed the old one, has restarted, or has
@@ -129,6 +130,7 @@ extension SimulatedProcess {
         case .suspected(let peer, let reason):
             simulation.trace.log("\(node) suspects \(peer): \(reason)")
             simulation.trace.note(node, "suspects", UInt64(peer.rawValue), 0)
+        case .late(let peer, let isLate): simulation.trace.note(node, "late", UInt64(peer.rawValue), isLate ? 1 : 0)
         case .stalled(let time): simulation.trace.note(node, "stalled", time.nanoseconds, 0)
         }
     }

@@ -51,10 +51,13 @@ struct Format: CustomStringConvertible {
         case .gatewayToLoop:
             let content = (try? LoopContent(decoding: item.content))?.content ?? Bytes()
             self.init("gateway payload", versionOf: content, above: 5)
-        case .counts: self.init("counts")
+        case .counts, .electionRequest: self.init(item.kind)
+        case .raft:
+            guard item.content.withUnsafeBytes({ $0.first ?? 0 > 8 }) else { return nil }
+            self.init("a vote with the end of its log")
         case .topologyCommands: self.init(metadataCommands: item.content)
         // Entries and snapshots were checked as records.
-        case .raft, .snapshot, .repairRequest, .repair, .leadershipRequest, .leadershipDenial, .leader, .leaderToLoop,
+        case .snapshot, .repairRequest, .repair, .leadershipRequest, .leadershipDenial, .leader, .leaderToLoop,
             .leaderAnnouncement, .logEndsRequest, .logEnds, .metadataRequest, .metadataAnswer, .absenceRequest,
             .absenceAnswer, .reachableNodes, .storeHistories, .mark, .workerConnection:
             return nil
@@ -101,7 +104,9 @@ struct Format: CustomStringConvertible {
 
     private static func isNew(_ command: Command) -> Bool {
         switch command {
-        case .markIdle, .readNextNumber, .closeGaps, .forgetGaps, .stageSettlements, .commit, .setClockLead: true
+        case .markIdle, .readNextNumber, .closeGaps, .forgetGaps, .stageSettlements, .commit, .setClockLead,
+            .gatewayOverdue:
+            true
         case .blocked(_, let deadLetters): deadLetters.hasFullSession
         case .enqueue(let run): run.options.isStaged
         case .seal(let conditions): conditions.contains(.ignoringUnroutable)

@@ -75,13 +75,15 @@ struct ElectionScenarios: SimulationComponent {
     }
 
     /// Injects each kind of fault for less than half the failure timeout: on a leader, and on both of its followers.
+    /// A silence is shorter still, because waiting clients may replace a leader that is late.
     func injectShortFaults() throws {
         let queue = try ScriptedQueue(script)
-        let duration = options.liveness.minimumFailureTimeout * 45 / 100
         try script.wait("all leaders are the preferred ones") { health.misplacedQueue == nil }
         let (leader, followers) = try script.roles(in: queue.group)
         for fault in ShortFault.allCases {
             for victims in [[leader], followers] {
+                let isSilent = fault == .partition || fault == .pause
+                let duration = options.liveness.minimumFailureTimeout * (isSilent ? 27 : 45) / 100
                 let before = try terms(on: leader)
                 for node in victims { try inject(fault, on: node, for: duration) }
                 simulation.coverage.add(.shortFault)

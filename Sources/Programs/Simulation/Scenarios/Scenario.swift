@@ -58,12 +58,14 @@ package enum Scenario: String, CaseIterable, Sendable {
     case restoredDisk = "restored-disk"
     case restoredMinority = "restored-minority"
     case formerVoter = "former-voter"
+    case heldJobs = "held-jobs"
+    case fastFailovers = "fast-failovers"
 
     var usesTenant: Bool {
         [.blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit, .stalledPublisher]
             .contains(self) || [.mqttFullQueue, .heldCycle, .heldBacklog, .clocksSetBack].contains(self)
             || self == .keptLetters || self == .movedLetters
-            || [.durableAutoDelete, .returningSubscribers, .alternateExchanges].contains(self)
+            || [.durableAutoDelete, .returningSubscribers, .alternateExchanges, .heldJobs].contains(self)
     }
 
     var needsLoops: Bool { self == .cutOffMember || self == .closedChannels }
@@ -116,7 +118,8 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .reboots: .witnessedReboot
         case .restoredDisk, .restoredMinority: .setAside
         case .formerVoter: .replacedFormerVoter
-        case .boundedWaits, .slowSyncs, .slowFollowers, .repeatedDeclarations: .timedRequest
+        case .heldJobs: .reclaimedMessage
+        case .boundedWaits, .slowSyncs, .slowFollowers, .repeatedDeclarations, .fastFailovers: .timedRequest
         }
     }
 
@@ -171,6 +174,8 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .restoredDisk: try RestoreScenarios(script).restoreWithNodeDown()
         case .restoredMinority: try RestoreScenarios(script).restoreMinority()
         case .formerVoter: try MemberScenarios(script: script).restartBesideFormerSelf()
+        case .heldJobs: try FreezeScenarios(script: script).freezeWorkers()
+        case .fastFailovers: try FreezeScenarios(script: script).failLeaders()
         case .growth: try MemberScenarios(script: script).grow()
         case .lostZone: try LastingOutages(script: script).loseZone(around: NodeID(1), confirmLimit: .seconds(2))
         // The first learner and the first free node are both in the wrong zone to replace node 3.
@@ -201,6 +206,7 @@ extension PlantedBug {
         case .keysCutAlike, .keyCeilingNotSent: .followerKeys
         case .transitNotSaved: .heldBacklog
         case .spooledForEachQueue: .silentSubscribers
+        case .reclaimedMessageSettled, .reclaimedMessageCommitted: .heldJobs
         case .commitAbandoned: .abandonedCommit
         case .transactionTorn: .largeTransaction
         case .unrelatedRouteRefused, .topicWaitsAfterPause: .stalledPublisher
@@ -257,6 +263,10 @@ extension FaultPlan {
             choose(nodes: 9, zones: 3)
             layout.joiners = 6
             shard.voterReplacementDelay = .seconds(1)
+        case .heldJobs: prepareForTiming(sync: .milliseconds(1))
+        case .fastFailovers:
+            prepareForTiming(sync: FreezeScenarios.sync)
+            (latency, load.clientsRest) = (FreezeScenarios.hop, true)
         case .boundedWaits: prepareForTiming(sync: .milliseconds(1))
         case .loneWorker, .largeTransaction: prepareForTiming(sync: .milliseconds(5))
         case .blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit:

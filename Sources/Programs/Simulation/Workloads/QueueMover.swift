@@ -15,6 +15,7 @@ final class QueueMover {
     private var pendingDeliveries: [(tag: UInt64, message: UInt64)] = []
     private var isCommitting = false
     private var copies: [UInt64] = []
+    private var originals: [UInt64] = []
 
     init(_ pool: ClientPool, _ channel: SimulatedChannel, from source: QueueRecord, to target: QueueRecord) {
         self.pool = pool
@@ -45,7 +46,9 @@ final class QueueMover {
         case .basicCancel: checker.failUnlessDeleted(source.group, "the mover of \(source.name) was cancelled")
         case .channelClose(let close):
             pool.forget(self)
-            if close.replyText.contains("partial tx") { return checkFailedCommit(close.replyText, source) }
+            if close.replyText.contains("partial tx") || close.replyText.contains("has been requeued") {
+                return checkFailedCommit(close.replyText, source)
+            }
             guard close.replyCode != ReplyCode.internalError.rawValue else { return }
             checker.failUnlessDeleted(source.group, "a mover's channel was closed: \(close.replyText)")
         default: break
@@ -53,9 +56,13 @@ final class QueueMover {
     }
 
     private func checkFailedCommit(_ text: String, _ source: QueueRecord) {
-        // A queue replaces the single active consumer of a node that was unreachable.
-        guard !text.contains("replaced a consumer") || checker.models[source.group]?.rules.singleActiveConsumer != true
-        else { return }
+        // A queue gives the messages of an unreachable node to other consumers, and replaces its single active one.
+        if text.contains("replaced a consumer") || text.contains("has been requeued"),
+            let model = checker.models[source.group],
+            model.rules.singleActiveConsumer || originals.contains(where: model.records.reclaimed.contains)
+        {
+            return
+        }
         simulation.refusals.refused(copies, by: pool.process, isLeaving: false)
     }
 
@@ -66,6 +73,7 @@ final class QueueMover {
         let count = min(pendingDeliveries.count, Int(1 + pool.random.next(below: 4)))
         let isRollback = !simulation.isDraining && pool.random.oneIn(8)
         copies = []
+        originals = pendingDeliveries.prefix(count).map(\.message)
         for (tag, message) in pendingDeliveries.prefix(count) {
             let stamp = checker.newMessage(publisher, PublishOptions())
             copies.append(stamp.message)

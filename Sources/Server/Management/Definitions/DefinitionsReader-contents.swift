@@ -13,7 +13,7 @@ extension DefinitionsReader {
     /// A policy without other keys is kept empty, because removing it would let a policy of lower priority apply.
     private static let mirroringKeys: Set<String> = [
         "ha-mode", "ha-params", "ha-sync-mode", "ha-sync-batch-size", "ha-promote-on-shutdown",
-        "ha-promote-on-failure", "queue-master-locator",
+        "ha-promote-on-failure",
     ]
 
     /// A policy with no effective setting is still imported, because it shadows policies of lower priority.
