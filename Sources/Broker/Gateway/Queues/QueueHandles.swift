@@ -195,7 +195,8 @@ package final class QueueHandles {
                 handle.lastExpedited = nil
                 redirectIfLeaderIsDown(handle)
                 handle.markDirty()
-            } else if handle.client.isIdle {
+            } else if handle.client.isIdle && handle.ownerMonitor?.spool == nil {
+                // Only its writer ends a spool, and has it replayed if the queue has lost the session.
                 idleHandles.append(handle)
             }
         }

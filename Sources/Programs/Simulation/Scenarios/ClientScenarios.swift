@@ -71,7 +71,26 @@ struct ClientScenarios {
             received.values.count { $0.count == 60 } == names.count
         }
         try script.wait("the spools are empty", invariant: "memory") { run.tenant.topology.spools.size == 0 }
+        try leaveWhileSpooling(run)
         try run.end()
+    }
+
+    /// The queues answer, and the publisher leaves, before the metadata has stored the spools. They must still end.
+    private func leaveWhileSpooling(_ run: TenantScript) throws {
+        try script.wait("all nodes are ready") { simulation.processes.allSatisfy(\.isReady) }
+        let connection = try run.connect(to: NodeID(1))
+        let channel = connection.openChannel()
+        try run.sendRequest([.confirmSelect(ConfirmSelect())], on: channel)
+        try script.process(NodeID(3)).pause(for: .milliseconds(4_600))
+        try script.sleep(.seconds(4))
+        for node in [NodeID(1), NodeID(2)] { try script.process(node).diskStalledUntil = simulation.now + .seconds(3) }
+        for _ in 0..<2 {
+            run.send(to: "amq.fanout", key: "", on: channel)
+            try script.sleep(.milliseconds(400))
+        }
+        connection.leave()
+        try script.sleep(.seconds(6))
+        try script.require(run.tenant.topology.spools.isEmpty, invariant: "memory", "a spool has lost its writer")
     }
 
     /// A worker holds two jobs, and leaves while the commit of one waits for the queue of its result.
