@@ -118,7 +118,8 @@ def test_each_spelling_of_the_locator_spreads_new_leaders(start_cluster):
     declare_through_node_1("argument", {"x-queue-master-locator": "random"})
     wait_for(lambda: leader_counts() == [6, 6, 6], what="even leaders")
     declare_through_node_1("new-but-local", {"x-queue-leader-locator": "client-local"})
-    wait_for(lambda: leader_counts() == [12, 6, 6], what="the argument's precedence")
+    declare_through_node_1("new-but-old-and-local", {"x-queue-master-locator": "client-local"})
+    wait_for(lambda: leader_counts() == [18, 6, 6], what="the arguments' precedence")
 
 
 def test_a_drained_node_spreads_its_leaders_and_gets_none_back(start_cluster):

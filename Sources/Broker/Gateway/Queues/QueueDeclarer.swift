@@ -80,7 +80,11 @@ package final class QueueDeclarer {
         // Policies also decide where a queue is placed.
         let settings = node.topology.effectiveArguments(ofNew: declaration)
         let defaults = gateway.configuration.queueDefaults
-        let locators = [settings["queue-leader-locator"], settings["queue-master-locator"]]
+        let locators = [
+            declaration.arguments["x-queue-leader-locator"] == nil
+                ? declaration.arguments["x-queue-master-locator"] : nil,
+            settings["queue-leader-locator"], settings["queue-master-locator"],
+        ]
         let locator =
             locators.first { value in TopologyArguments.leaderLocators.contains { value == .string($0) } } ?? nil
         // A placement that will not be used must not count as load.

@@ -3,6 +3,7 @@ import Raft
 import Topology
 
 protocol LeadershipBalancerHost: ShardContext {
+    var number: Int { get }
     var groups: [GroupID] { get }
     var barriers: DurabilityBarriers { get set }
     var membership: MembershipReconciler { get }
@@ -116,7 +117,10 @@ package final class LeadershipBalancer {
             )
         }
         guard let best = candidates.map(merit).max(by: <) else { return nil }
-        return candidates.filter { merit($0) == best }.min { lastTurn[$0] ?? 0 < lastTurn[$1] ?? 0 }
+        let equals = candidates.filter { merit($0) == best }
+        // Each shard begins with another voter.
+        let first = shard.number % equals.count
+        return (equals[first...] + equals[..<first]).min { lastTurn[$0] ?? 0 < lastTurn[$1] ?? 0 }
     }
 
     /// Starts to transfer a leadership. The replica keeps leading if the transfer times out.
