@@ -19,7 +19,6 @@ package final class GatewayLoop {
     /// The time of the last timer tick; see `receive` for the interval.
     package private(set) var now: Instant
     private var lastSweep = Instant.zero
-    private var lastStallEnd = Instant.zero
     private var identifiers: IdentifierSource
     var freshness = MetadataFreshness()
     package var topologyGeneration: UInt64 { freshness.topologyGeneration }
@@ -137,15 +136,9 @@ package final class GatewayLoop {
     /// A longer gap between two ticks means that the event loop was stalled.
     private static let stallThreshold = Interval.seconds(1)
 
-    /// Whether the loop has stood still since then, so that it may have missed what the other nodes did.
-    func wasStalled(since time: Instant) -> Bool {
-        lastStallEnd > time || node.instant - now > GatewayLoop.stallThreshold
-    }
-
     private func tick(now: Instant) {
         // Input that arrived while the loop was stalled has not been read yet, so no client counts as silent.
         if now - self.now > GatewayLoop.stallThreshold {
-            lastStallEnd = now
             for connection in connections.values { connection.deadlines.lastReceived = now }
         }
         self.now = now

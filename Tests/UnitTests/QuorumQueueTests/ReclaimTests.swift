@@ -33,6 +33,22 @@ struct ReclaimTests {
         #expect(queue.machine.messagesUnacknowledged == 2)
     }
 
+    @Test func anExpiredMessageHoldsUpNoLaterOne() {
+        var expiring = PublishOptions()
+        expiring.expiration = 10
+        var queue = QueueHarness()
+        _ = queue.apply(.upgrade(9))
+        _ = queue.apply(
+            .session(silent, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 3)), .enqueue(1, expiring),
+            .enqueue(1), .enqueue(1, expiring))
+        queue.index += 5_000
+        _ = queue.apply(.gatewayDown(NodeID(2)), .gatewayOverdue(NodeID(2)))
+        #expect(
+            attachOther(prefetch: 1, to: &queue).contains(
+                .reclaimed(ConsumerID(session: silent, number: 1), through: 2)))
+        #expect(queue.machine.messagesUnacknowledged == 2 && queue.machine.messagesReady == 0)
+    }
+
     @Test func aNodeThatReturnsInTimeKeepsItsMessages() {
         var queue = overdueQueue()
         _ = queue.apply(.gatewayUp(NodeID(2), Incarnation(1)), .gatewayDown(NodeID(2)))

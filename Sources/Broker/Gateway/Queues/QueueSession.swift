@@ -1,5 +1,6 @@
 import Logging
 import Messages
+import NodeTypes
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -48,7 +49,7 @@ final class QueueSession: QueueSessionDelegate {
     private var consumers: [UInt32: any QueueConsumer] = [:]
     private var hasIssuedGet = false
     /// A get for which the queue has reported a message whose body has not arrived yet.
-    private var pendingGet: (remaining: UInt64, answer: (GetResult) -> Void)?
+    private var pendingGet: (number: UInt64, autoAck: Bool, remaining: UInt64, answer: (GetResult) -> Void)?
     private var nextConsumer: UInt32 = 1
     /// Log messages about undeliverable messages are suppressed until this time.
     private var logSuppressedUntil = Instant.zero
@@ -260,10 +261,11 @@ final class QueueSession: QueueSessionDelegate {
         commits.whenDone(done)
     }
 
-    /// Whether the queue may reclaim deliveries without this node knowing yet, as in a partition or just after a pause.
+    /// Whether the queue may reclaim deliveries without this node knowing yet. Only an answer rules that out, because
+    /// the leader may have given this node up for a reason that is invisible here, such as a stalled disk.
     var mayHaveMissedReclaim: Bool {
         let gateway = channel.gateway
-        return (!gateway.queues.isInContact(handle) || gateway.wasStalled(since: heardAt))
+        return (!gateway.queues.isInContact(handle) || gateway.node.instant + .seconds(1) >= heardAt + Takeover.delay)
             && gateway.node.topology.isEnabled(.reclaimedMessages)
     }
 
@@ -281,7 +283,7 @@ final class QueueSession: QueueSessionDelegate {
         wait(for: sequence) { [self] result in
             invariant(pendingGet == nil, "a session has one get at a time")
             switch result {
-            case .outcome(.got(_, let remaining)): pendingGet = (remaining, answer)
+            case .outcome(.got(let number, let remaining)): pendingGet = (number, autoAck, remaining, answer)
             case .outcome(.getEmpty): answer(.empty)
             case .done, .outcome, .queueGone: answer(.queueGone)
             }
@@ -414,6 +416,10 @@ final class QueueSession: QueueSessionDelegate {
     func reclaimed(from consumer: UInt32, through number: UInt64) {
         guard !channel.gateway.planted(.ignoresReclaims) else { return }
         channel.subscriptions.noteReclaimed(through: number) { $0.session === self && $0.consumer == consumer }
+        // The message of this get went to another consumer before it arrived here.
+        guard consumer == 0, let lost = pendingGet, lost.number <= number else { return }
+        pendingGet = nil
+        get(autoAck: lost.autoAck, lost.answer)
     }
 
     /// Confirms publishes from the spool. A shovel or federation link keeps waiting, because its source still has the

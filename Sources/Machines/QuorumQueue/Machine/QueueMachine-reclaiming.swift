@@ -16,13 +16,13 @@ extension QueueMachine {
         session.consumers.contains { !reclaimableRuns(of: Int($0.slot)).isEmpty }
     }
 
-    /// A message group must never be worked on twice at once, and an expired message would reach nobody. Links and dead
-    /// letters have takeovers of their own.
+    /// A message group must never be worked on twice at once. An expired message would reach nobody, so it is taken
+    /// only along with a later one. Links and dead letters have takeovers of their own.
     private func reclaimableRuns(of slot: Int) -> [UnsettledRun] {
         let options = consumers[slot].options
         guard options.link == 0, !options.takesDeadLetters, !rules.singleActiveConsumer else { return [] }
         let held = consumers[slot].unsettled.parts(in: 1...CommandLimits.number)
-        return Array(held.prefix { $0.messages.state.group == 0 && $0.messages.state.expiry > time.milliseconds })
+        return held.prefix { $0.messages.state.group == 0 }.filter { $0.messages.state.expiry > time.milliseconds }
     }
 
     /// Requeues as many messages as the other consumers have credit for, oldest first. A pause of the node is not the

@@ -200,8 +200,9 @@ extension QueueModel {
         let capacity = consumers.filter { canTakeOver($0, $1) }.values.reduce(0) { $0 + $1.capacity }
         let positions = removeHeld(1...last, from: id)
         guard !positions.isEmpty else { return }
-        if !overdue.contains(id.session) || positions.count > capacity
-            || positions.contains(where: { live[$0].map { $0.group != 0 || $0.expiry <= time } ?? true })
+        let unexpired = positions.filter { live[$0]?.expiry ?? 0 > time }
+        if !overdue.contains(id.session) || unexpired.count > capacity || unexpired.last != positions.last
+            || positions.contains(where: { live[$0]?.group != 0 })
         {
             fail("held messages stay", "\(id) lost \(positions.count) messages, and others can take \(capacity)")
         }

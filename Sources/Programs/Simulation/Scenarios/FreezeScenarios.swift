@@ -51,7 +51,7 @@ struct FreezeScenarios: SimulationComponent {
         try run.sendRequest([.txCommit(TxCommit())], on: lone.channel)
         try requireJobs(0, in: run)
         try close(lone)
-        for (isTransactional, isCutOff) in [(false, false), (true, false), (true, true)] {
+        for (isTransactional, silence) in [(false, Silence.pause), (true, .pause), (true, .cut), (true, .diskStall)] {
             let first = try giveJob(isTransactional: isTransactional)
             let second = try Worker(on: NodeID(2), run)
             func finishJob() {
@@ -60,18 +60,15 @@ struct FreezeScenarios: SimulationComponent {
                 run.send(to: "", key: "results", on: first.channel)
                 first.channel.send(.txCommit(TxCommit()))
             }
-            if isCutOff {
-                faults.cut(nodes.filter { $0 != frozen }.flatMap { [(frozen, $0), ($0, frozen)] }, for: .seconds(8))
-            } else {
-                try script.process(frozen).pause(for: .seconds(8))
-            }
+            try begin(silence, of: frozen)
             try script.sleep(.seconds(2))
-            finishJob()
+            if silence == .cut { finishJob() }
             try script.sleep(.seconds(3))
             try script.require(second.redeliveredFlags.isEmpty, invariant: "short pauses", "the job has moved early")
-            try script.wait("the job moves", invariant: "liveness", within: .seconds(1)) {
+            try script.wait("the job moves", invariant: "liveness", within: .seconds(silence == .diskStall ? 4 : 1)) {
                 second.redeliveredFlags == [true]
             }
+            if silence != .cut { finishJob() }
             simulation.coverage.add(.reclaimedMessage)
             try script.sleep(.seconds(6))
             try script.require(
@@ -83,7 +80,34 @@ struct FreezeScenarios: SimulationComponent {
             for worker in [second, first] { try close(worker) }
             try requireJobs(0, in: run)
         }
+        if leader != frozen { try loseAnswerOfGet(on: frozen, run) }
         try run.end()
+    }
+
+    private enum Silence { case pause, cut, diskStall }
+
+    private func begin(_ silence: Silence, of node: NodeID) throws {
+        switch silence {
+        case .pause: try script.process(node).pause(for: .seconds(8))
+        case .cut: faults.cut(nodes.filter { $0 != node }.flatMap { [(node, $0), ($0, node)] }, for: .seconds(8))
+        case .diskStall: try script.process(node).diskStalledUntil = now + .seconds(10)
+        }
+    }
+
+    /// The message of a get goes to a worker before it has reached the client, which must still be answered.
+    private func loseAnswerOfGet(on node: NodeID, _ run: TenantScript) throws {
+        let channel = try run.connect(to: node).openChannel()
+        let get = Method.basicGet(BasicGet(queue: "jobs"))
+        try run.sendRequest([get], on: channel)
+        try run.publish(1, through: NodeID(1)) { _, channel in run.send(to: "", key: "jobs", on: channel) }
+        var isAnswered = false
+        faults.cut(nodes.filter { $0 != node }.map { ($0, node) }, for: .seconds(8))
+        channel.sendRequest(get) { _ in isAnswered = true }
+        try script.wait("the queue has applied the get") { try run.machine("jobs").messagesUnacknowledged == 1 }
+        try begin(.cut, of: node)
+        let worker = try Worker(on: NodeID(2), run)
+        try script.wait("the job moves") { worker.redeliveredFlags == [true] }
+        try script.wait("the get is answered", invariant: "liveness", within: .seconds(10)) { isAnswered }
     }
 
     private func close(_ worker: Worker) throws {
