@@ -49,6 +49,16 @@ struct ReclaimTests {
         #expect(queue.machine.messagesUnacknowledged == 2 && queue.machine.messagesReady == 0)
     }
 
+    @Test func aConsumerThatIsCancelledAfterwardsIsStillToldOfItsLateAcknowledgement() throws {
+        var queue = overdueQueue()
+        _ = attachOther(prefetch: 3, to: &queue)
+        _ = queue.apply(.gatewayUp(NodeID(2), Incarnation(1)), .session(silent, 7), .detach(consumer: 1))
+        queue.machine = try QueueMachine(snapshot: queue.machine.snapshot, settings: QueueSettings())
+        #expect(queue.machine.reclaims(in: silent).map(\.through) == [3])
+        let late = queue.apply(.session(silent, 8), .settle(consumer: 1, 1...1))
+        #expect(late.first == .outcome(silent, sequence: 8, .reclaimed))
+    }
+
     @Test func aNodeThatReturnsInTimeKeepsItsMessages() {
         var queue = overdueQueue()
         _ = queue.apply(.gatewayUp(NodeID(2), Incarnation(1)), .gatewayDown(NodeID(2)))

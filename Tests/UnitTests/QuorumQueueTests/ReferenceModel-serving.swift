@@ -54,7 +54,9 @@ extension ReferenceModel {
 
     mutating func released(_ id: ConsumerID) {
         addToRoundRobin(id)
-        if id.number != 0 && sessions[id.session]?.consumers[id.number]?.attached == false && held(id) == 0 {
+        if id.number != 0, let consumer = sessions[id.session]?.consumers[id.number], !consumer.attached,
+            consumer.reclaimedThrough == 0, held(id) == 0
+        {
             sessions[id.session]?.consumers[id.number] = nil
         }
     }

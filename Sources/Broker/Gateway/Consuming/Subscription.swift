@@ -48,6 +48,8 @@ package final class Subscription: QueueConsumer {
     var slidingLimit: UInt32?
     var onAttached: Operations.Answer<Subscription>?
     private(set) var outstanding = 0
+    /// The queue has given the deliveries up to this number to other consumers. Some may not have a tag yet.
+    var reclaimedThrough: UInt64 = 0
     /// No delivery of this subscription up to this tag is unsettled.
     var settledThrough: UInt64 = 0
     private(set) var deliveredCount: UInt64 = 0
@@ -148,7 +150,9 @@ package final class Subscription: QueueConsumer {
     func track(_ number: UInt64) -> UInt64 {
         guard isAutoAck else {
             outstanding += 1
-            return table.unacked.append(source: slot, number: number, time: channel.gateway.deliveryTime)
+            let tag = table.unacked.append(source: slot, number: number, time: channel.gateway.deliveryTime)
+            if number <= reclaimedThrough { table.revoked.insert(CollectionOfOne(tag)) }
+            return tag
         }
         if let unsettledRange = unsettledAutoAcks, unsettledRange.upperBound + 1 == number {
             unsettledAutoAcks = unsettledRange.lowerBound...number

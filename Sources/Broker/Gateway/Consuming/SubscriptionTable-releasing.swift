@@ -38,7 +38,8 @@ extension SubscriptionTable {
 
     /// Records that the queue has requeued the deliveries up to this number of the chosen subscriptions.
     func noteReclaimed(through last: UInt64, of isChosen: (Subscription) -> Bool) {
-        revoked.insert(unacked.tags { slot, number in number <= last && self[slot: slot].map(isChosen) ?? false })
+        for case let subscription? in slots where isChosen(subscription) { subscription.reclaimedThrough = last }
+        revoked.insert(unacked.tags { slot, number in number <= self[slot: slot]?.reclaimedThrough ?? 0 })
     }
 
     /// Called before the client requeues deliveries, so that an open transaction that acknowledges one cannot commit.

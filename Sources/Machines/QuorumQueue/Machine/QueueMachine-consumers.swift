@@ -223,6 +223,8 @@ extension QueueMachine {
         addToRotation(slot)
         let id = consumers[slot].id
         guard !consumers[slot].isAttached && id.number != 0 && consumers[slot].unsettled.count == 0 else { return }
+        // The client may still acknowledge a reclaimed message, and its transaction must then fail.
+        guard consumers[slot].reclaimedThrough == 0 else { return }
         invariant(openSessionIndex(id.session) != nil, "a consumer does not outlive its session")
         sessions[sessionIndex(of: id.session)].remove(consumer: id.number)
         free(slot)
