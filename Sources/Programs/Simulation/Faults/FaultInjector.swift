@@ -30,7 +30,7 @@ final class FaultInjector: SimulationComponent {
             let isPowerLoss = random.oneIn(2)
             for node in nodes { simulation.crash(node, isPowerLoss: isPowerLoss) }
         }
-        every(plan.pause) { [unowned self] in process(anyNode)?.pause(for: randomTime(.milliseconds(20), .seconds(4))) }
+        every(plan.pause) { [unowned self] in process(anyNode)?.pause(for: randomTime(.milliseconds(20), .seconds(7))) }
         every(plan.loopStall) { [unowned self] in
             guard let process = process(anyNode) else { return }
             let time = randomTime(.milliseconds(20), .seconds(4))
