@@ -13,7 +13,7 @@ package final class Transaction {
         "partial tx completion: a queue replaced a consumer during the commit, and may deliver its messages again")
     /// The refusal of a commit that acknowledges a requeued message, which would otherwise be processed twice.
     package static let revokedDelivery = Refusal.invalid(
-        "the transaction acknowledges a message that has been requeued, for example after the consumer timeout")
+        "the transaction acknowledges a message that has been requeued, as after a timeout or a silence of its node")
 
     private let channel: GatewayChannel
     private(set) var settlements: [(run: AcknowledgedRun, settlement: Settlement)] = []
