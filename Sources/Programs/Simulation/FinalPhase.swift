@@ -189,9 +189,24 @@ struct FinalPhase: SimulationComponent {
         simulation.start(node)
     }
 
+    /// Whether the guarantee lets a rebooted node wait for the one that stays down: that node has shown it a longer
+    /// log, or the disks of too few live voters hold one of its last counts.
+    private func mayWait(_ process: SimulatedProcess) -> Bool {
+        guard let wait = process.shard.verifier.wait, Set(wait.nodes) == simulation.nodesKeptDown else { return false }
+        guard wait.cause == .noWitness else { return wait.cause == .longerLog }
+        let recent = simulation.volume(of: process.node).counts?.recent ?? []
+        let voters = process.configurations(of: .topology).last?.descriptor.members.filter { $0.role == .voter } ?? []
+        let witnessCount = voters.count { voter in
+            let volume = simulation.volume(of: voter.node)
+            guard self.process(voter.node) != nil, volume.directoryID == voter.directoryID else { return false }
+            return voter.node == process.node || recent.contains(volume.counts?.peers[process.node]?.count ?? 0)
+        }
+        return witnessCount < majority(of: voters.count)
+    }
+
     private func isCompleteAmongLiveNodes(_ group: GroupID) -> Bool {
         let learners = cluster.hasLearners(group) ? Set(nodes).subtracting(cluster.metadataVoters) : []
-        let live = processes.filter { $0.state(of: group) != nil && !learners.contains($0.node) }
+        let live = processes.filter { $0.state(of: group) != nil && !learners.contains($0.node) && !mayWait($0) }
         guard let descriptor = live.first?.configurations(of: group).last?.descriptor,
             live.count > descriptor.members.count(where: { $0.role == .voter || !learners.contains($0.node) }) / 2,
             simulation.streams?.replicas.areComplete(live, in: group) ?? true

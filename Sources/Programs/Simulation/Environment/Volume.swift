@@ -1,6 +1,7 @@
 import LogStore
 import PeerLink
 import Primitives
+import Replication
 
 /// A node's removable disk, with the simulator's knowledge of its contents.
 struct Volume {
@@ -27,4 +28,8 @@ struct Volume {
         copy.minimumIncarnation = Incarnation(1)
         return copy
     }
+}
+
+extension Volume {
+    var counts: StoredCounts? { directoryID.flatMap { StoredCounts(on: disk.durableCopy(), of: $0) } }
 }

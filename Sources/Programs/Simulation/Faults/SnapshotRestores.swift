@@ -64,15 +64,11 @@ struct SnapshotRestores: SimulationComponent {
     /// Whether the guarantee excepts the snapshot: it is from the node's last second of contact with some peer, or from
     /// its next five seconds of work. A running peer may be about to store one more count.
     private func isException(_ snapshot: Volume, of node: NodeID) -> Bool {
-        guard let recent = counts(on: snapshot)?.recent else { return true }
+        guard let recent = snapshot.counts?.recent else { return true }
         return nodes.contains { peer in
-            let stored = counts(on: simulation.volume(of: peer))?.peers[node]?.count ?? 0
+            let stored = simulation.volume(of: peer).counts?.peers[node]?.count ?? 0
             let isRunning = process(peer) != nil
             return peer != node && (recent.contains(stored) || isRunning && stored < recent.last ?? 0)
         }
-    }
-
-    private func counts(on volume: Volume) -> StoredCounts? {
-        volume.directoryID.flatMap { StoredCounts(on: volume.disk.durableCopy(), of: $0) }
     }
 }

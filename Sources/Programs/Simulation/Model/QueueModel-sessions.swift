@@ -206,7 +206,8 @@ extension QueueModel {
         {
             fail("held messages stay", "\(id) lost \(positions.count) messages, and others can take \(capacity)")
         }
-        records.reclaimed.formUnion(positions.compactMap { live[$0]?.stamp.message })
+        records.reclaimed[id.session.gateway.node, default: []].formUnion(
+            positions.compactMap { live[$0]?.stamp.message })
         for position in positions { requeue(position, .unused, until: machine.time) }
     }
 

@@ -59,7 +59,8 @@ final class QueueMover {
         // A queue gives the messages of an unreachable node to other consumers, and replaces its single active one.
         if text.contains("replaced a consumer") || text.contains("has been requeued"),
             let model = checker.models[source.group],
-            model.rules.singleActiveConsumer || originals.contains(where: model.records.reclaimed.contains)
+            model.rules.singleActiveConsumer
+                || model.records.reclaimed[pool.process.node]?.isDisjoint(with: originals) == false
         {
             return
         }
