@@ -291,9 +291,7 @@ extension SimulatedProcess: NodeShell {
     func save(_ counts: StoredCounts, completion: @escaping (_ isDurable: Bool) -> Void) {
         runFileJob { [unowned self] in
             let isDurable = !failsToSaveCounts && (try? counts.write(to: disk)) != nil
-            simulation.trace.log(
-                "\(node) saves the counts \(counts.recent), and \(simulation.nodes.map { counts.peers[$0]?.count ?? 0 })"
-            )
+            simulation.trace.log("\(node) saves the counts \(counts.recent)")
             loop(after: .microseconds(5)) { completion(isDurable) }
         }
     }
