@@ -6,8 +6,6 @@ import Topology
 /// Publishes orphaned spools to a node-local queue, once each. A spool (hinted handoff) holds messages in the metadata
 /// while the queue's node is unreachable; it is orphaned when the node that wrote it can no longer deliver them.
 struct SpoolReplay {
-    /// An event loop number that no real loop has, so that the replay's session IDs cannot collide with clients'.
-    private static let loop = StreamRepair.loop - 1
     private static let retryInterval = Interval.seconds(1)
 
     /// The spools that were replayed, and that the metadata still has.
@@ -23,7 +21,8 @@ struct SpoolReplay {
         for id in orphans {
             if !replayedSpools.contains(id) {
                 let session = SessionID(
-                    gateway: GatewayID(node: host.node, loop: SpoolReplay.loop), incarnation: host.ownIncarnation,
+                    gateway: GatewayID(node: host.node, loop: SpooledBatches.replayLoop),
+                    incarnation: host.ownIncarnation,
                     number: host.nextRequestID())
                 batches += SpooledBatches.replay(spools.contents(of: id), in: session)
             }

@@ -35,6 +35,19 @@ import Testing
         }
     }
 
+    @Test func aQueueAtItsSessionLimitTakesAReplay() {
+        var machine = QueueMachine(settings: QueueSettings(sessionLimit: 1))
+        var effects: [QueueEffect] = []
+        let replaying = SessionID(
+            gateway: GatewayID(node: NodeID(2), loop: SpooledBatches.replayLoop), incarnation: Incarnation(1), number: 1
+        )
+        let replay = SpooledBatches.replay(encoded(batch(.session(session(4), 9), .enqueue(2))), in: replaying)
+        for (index, batch) in ([batch(.session(session(1), 1), .open)] + replay).enumerated() {
+            machine.apply(entry(UInt64(index) + 1, batch), into: &effects)
+        }
+        #expect(machine.messagesReady == 2 && machine.sessionCount == 1)
+    }
+
     @Test func encodingDoesNotDependOnSession() {
         let pieces = [4, 5].map { (number: UInt64) in
             SpooledBatches.encode([batch(.session(session(number), number), .enqueue(2, length: 700))], chunkLimit: 500)

@@ -3,6 +3,8 @@ package import Primitives
 /// The format of a spool (hinted handoff): the unconfirmed batches of one queue client, kept while a node-local queue's
 /// node is unreachable. Each batch is stored as its length-prefixed headers and bodies.
 package enum SpooledBatches {
+    /// An event loop number that no real loop has, so that a replay's session IDs cannot collide with clients'.
+    package static let replayLoop = UInt16.max - 1
     /// Bodies shorter than this many bytes share a chunk with their neighbours.
     private static let smallBodyLimit = 256
     /// A placeholder for the real session IDs, so that the same messages encode to the same bytes for every queue.

@@ -179,7 +179,10 @@ extension QueueMachine {
     {
         guard raiseIncarnation(of: id.gateway.node, to: id.incarnation, into: &effects) else { return .stale }
         guard recordHighestSessionID(id) else { return .stale }
-        guard sessions.count < settings.sessionLimit else { return .limit }
+        // A spool holds confirmed messages, so its replay is never refused. That session closes at once.
+        guard sessions.count < settings.sessionLimit || id.gateway.loop == SpooledBatches.replayLoop else {
+            return .limit
+        }
         let sessionIndex = sessionIndex(of: id)
         sessions.insert(Session(id: id, lastApplied: 1), at: sessionIndex)
         context.sessionIndex = sessionIndex
