@@ -152,11 +152,11 @@ def test_a_proved_rollback_is_not_forgotten_on_the_way_back(older):
     after(2, offset, "this node will not vote until this is resolved")
     for node in (1, 2):
         run("Cluster/node", node, "stop")
-    offset = len(log_of(2))
+    offsets = {node: len(log_of(node)) for node in (2, 3)}
     for node in (2, 3):
         run("Cluster/node", node, "start", "--no-wait", env={"WARREN_BINARY": OLD})
-    after(2, offset, "this data directory is a copy")
-    after(2, offset, "unavailable because there is no leader")
+    after(2, offsets[2], "the contents of this data directory were set aside")
+    after(3, offsets[3], "unavailable because there is no leader")
     run("Cluster/up", env={"WARREN_BINARY": OLD})
     assert ask("queues/%2F/q", 1)["messages"] == len(there["q"]) + 1
 

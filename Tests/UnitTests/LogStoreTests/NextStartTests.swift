@@ -20,6 +20,19 @@ import Testing
         return store
     }
 
+    @Test func anOrderForTheOlderReleaseIsIgnoredAndReplacesNoRealOne() throws {
+        try NextStartTests.withDisk { disk, path in
+            try NextStart.scheduleSetAsideForOlderRelease(on: disk)
+            #expect(
+                try String(contentsOfFile: path + "/next-start", encoding: .utf8).hasPrefix("set-aside set-aside-1\n"))
+            var order = try NextStart(on: disk)
+            #expect(order == NextStart())
+            let name = try order.scheduleSetAside(on: disk)
+            try NextStart.scheduleSetAsideForOlderRelease(on: disk)
+            #expect(try NextStart(on: disk).setAside == name)
+        }
+    }
+
     @Test func fileRoundTripsAndIsDeletedWhenEmpty() throws {
         try NextStartTests.withDisk { disk, path in
             #expect(try NextStart(on: disk) == NextStart())

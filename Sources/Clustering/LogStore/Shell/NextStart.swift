@@ -41,6 +41,7 @@ package struct NextStart: Hashable, Sendable {
             case "set-aside" where words[1].hasPrefix(NextStart.asidePrefix) && !words[1].contains("/"):
                 setAside = words[1]
             case "accept": acceptsOlderCopy = words[1] == "older-copy"
+            case "only-for": setAside = nil
             case "trusted-at": trustedAt = UInt64(words[1]).map { WallTime(milliseconds: $0) }
             default: break
             }
@@ -53,24 +54,41 @@ package struct NextStart: Hashable, Sendable {
             guard try disk.removeIfPresent(NextStart.fileName) else { return }
             return try disk.syncDirectory()
         }
+        try disk.replace(NextStart.fileName, with: text, isDurable: true)
+    }
+
+    private var text: String {
         var lines: [String] = []
         if let minimumIncarnation { lines.append("incarnation \(minimumIncarnation.rawValue)\n") }
         if let setAside { lines.append("set-aside \(setAside)\n") }
         if acceptsOlderCopy { lines.append("accept older-copy\n") }
         if let trustedAt { lines.append("trusted-at \(trustedAt.milliseconds)\n") }
-        try disk.replace(NextStart.fileName, with: lines.joined(), isDurable: true)
+        return lines.joined()
     }
 
     /// Makes the next startup move the node's data into a new subdirectory and begin with an empty log.
     /// - Returns: the name of the subdirectory.
     package mutating func scheduleSetAside(on disk: FileDisk) throws(DiskFailure) -> String {
-        let numbers = try disk.list().compactMap { name in
-            name.hasPrefix(NextStart.asidePrefix) ? Int(name.dropFirst(NextStart.asidePrefix.count)) : nil
-        }
-        let name = "\(NextStart.asidePrefix)\((numbers.max() ?? 0) + 1)"
+        let name = try NextStart.unusedAsideName(on: disk)
         setAside = name
         try write(to: disk)
         return name
+    }
+
+    /// Makes release 0.5.0 set the data aside, because it would let a rolled-back directory vote once its peers have
+    /// forgotten the proof. This release ignores the order, and `write` removes it.
+    package static func scheduleSetAsideForOlderRelease(on disk: FileDisk) throws(DiskFailure) {
+        var order = try NextStart(on: disk)
+        guard order.setAside == nil else { return }
+        order.setAside = try unusedAsideName(on: disk)
+        try disk.replace(fileName, with: order.text + "only-for 0.5.0\n", isDurable: true)
+    }
+
+    private static func unusedAsideName(on disk: FileDisk) throws(DiskFailure) -> String {
+        let numbers = try disk.list().compactMap { name in
+            name.hasPrefix(asidePrefix) ? Int(name.dropFirst(asidePrefix.count)) : nil
+        }
+        return "\(asidePrefix)\((numbers.max() ?? 0) + 1)"
     }
 
     /// Returns the subdirectory into which an interrupted startup had begun to move the node's old data, if any.

@@ -44,6 +44,7 @@ package final class ReplicationNode {
     /// The last write of a small file, which a stop waits for.
     private(set) var lastSave: EventLoopFuture<Void>?
     private var isRestarting = false
+    private var hasOrderForOlderRelease = false
     private var directoryWait = DirectoryWaitMonitor()
     private var majorityWatch = LeaderlessMonitor()
     private var writeFailures = WriteFailureLog()
@@ -215,9 +216,17 @@ extension ReplicationNode: NodeShell {
     /// Renews the stamp. If that fails on a copied directory, the peers must verify it again at the next start.
     package func renewStamp() { write("stamp") { try CopyDetectionStamp.renew(on: $0) } }
 
-    package func markRolledBack() { write("stamp") { try CopyDetectionStamp.markRolledBack(on: $0) } }
+    package func markRolledBack() {
+        write("stamp") { try CopyDetectionStamp.markRolledBack(on: $0) }
+        // `restart` also writes this file on the event loop, so neither can undo the other's order.
+        hasOrderForOlderRelease = (try? NextStart.scheduleSetAsideForOlderRelease(on: disk)) != nil
+    }
 
-    package func remember(_ standing: RememberedLog.Standing) { io.memory?.set(standing) }
+    package func remember(_ standing: RememberedLog.Standing) {
+        io.memory?.set(standing)
+        guard standing == .current, hasOrderForOlderRelease else { return }
+        hasOrderForOlderRelease = (try? NextStart(on: disk).write(to: disk)) == nil
+    }
 
     package func save(_ peerLogPositions: [StoreID: ProcessLogPosition]) {
         write("known-stores") { try PeerLogPositions.write(peerLogPositions, to: $0) }
