@@ -53,7 +53,7 @@ def test_the_last_node_goes_on(alone):
     order = pathlib.Path(directory(3), "next-start")
     order.write_text("set-aside set-aside-1\n")
     recover("--lost", 1, "--lost", 2, "--unsafe", "--yes")
-    assert order.read_text() == "trust data\n"
+    assert re.fullmatch(r"trusted-at \d+\n", order.read_text())
     offset = len(log_of(3))
     run("Cluster/node", 3, "start")
     after(3, offset, "'warren recover' removed permanently lost nodes")
@@ -83,6 +83,24 @@ def test_the_last_node_goes_on(alone):
     for queue in QUEUES:
         wait_for(lambda: leader(queue) != 3, what=f"another leader of {queue}")
         judge(there[queue], drain(queue, 1))
+
+
+def test_an_old_order_of_recovery_needs_the_operator_again(alone):
+    """A snapshot preserves the order, and its restore must not discard what the cluster has confirmed since."""
+    there = fill(QUEUES[:1], 10)
+    run("Cluster/node", 1, "kill")
+    publish("left-0", 3, 1)
+    for node in (2, 3):
+        run("Cluster/node", node, "kill")
+    recover("--lost", 1, "--lost", 2, "--unsafe", "--yes")
+    pathlib.Path(directory(3), "next-start").write_text("trusted-at 1000\n")
+    offset = len(log_of(3))
+    run("Cluster/node", 3, "start", "--no-wait", check=False)
+    after(3, offset, "confirm the recovery with")
+    wait_for(lambda: run("Cluster/node", 3, "pid", check=False).returncode != 0, what="the node's exit")
+    recover("--moved", "--unsafe", "--yes")
+    run("Cluster/node", 3, "start")
+    assert drain("left-0", 3)[:10] == there["left-0"]
 
 
 def test_the_last_node_serves_every_protocol(alone):

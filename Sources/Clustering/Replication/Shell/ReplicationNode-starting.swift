@@ -17,12 +17,19 @@ package enum NodeStartFailure: Error, CustomStringConvertible {
     case otherNode(directory: String, owner: NodeID, configured: NodeID)
     /// The data directory holds a group whose state machine this release does not have.
     case unknownKind(directory: String, UnknownGroupKind)
+    /// The log holds an unfinished forced recovery, and nothing shows that an operator has just ordered it.
+    case staleRecovery(directory: String)
 
     package var description: String {
         switch self {
         case .unusableDirectory(let directory, let failure): "cannot use the data directory \(directory): \(failure)"
         case .unknownKind(let directory, let unknown):
             "cannot use the data directory \(directory): \(unknown). Start the newer release that wrote it"
+        case .staleRecovery(let directory):
+            "the data directory \(directory) holds a forced recovery that was ordered over an hour ago or "
+                + "before a reboot. If it is a restored snapshot, start the node with an empty directory. "
+                + "If the cluster has not run since, confirm the recovery with "
+                + "'warren recover \(directory) --moved --unsafe'"
         case .peers(let reason): "cannot listen for peer connections: \(reason)"
         case .clusterUnknown(let directory):
             "the data directory \(directory) has lost its cluster record. If the other nodes have all their "
@@ -61,7 +68,7 @@ package final class OpenedDirectory: Sendable {
     /// Opens the data directory and recovers the log. Logs the progress every second, and then the result. This call
     /// blocks, so it must not run on an event loop.
     ///
-    /// - Throws: `NodeStartFailure.unusableDirectory`.
+    /// - Throws: `NodeStartFailure.unusableDirectory` or `NodeStartFailure.staleRecovery`.
     package init(configuration: NodeConfiguration, logger: Logger) throws(NodeStartFailure) {
         self.configuration = configuration
         let startedAt = WallTime.now
@@ -69,9 +76,9 @@ package final class OpenedDirectory: Sendable {
         var nextLogAt = began + OpenedDirectory.progressInterval
         let log: NodeLog<FileDisk>
         let recovered: RecoveredDirectory
+        var nextStart: NextStart
         do throws(LogStoreFailure) {
             let disk: FileDisk
-            var nextStart: NextStart
             do throws(DiskFailure) {
                 disk = try FileDisk(path: configuration.directory)
                 nextStart = try NextStart(on: disk)
@@ -113,6 +120,12 @@ package final class OpenedDirectory: Sendable {
             if origin == .original { try? CopyDetectionStamp.renew(on: disk) }
         } catch {
             throw .unusableDirectory(directory: configuration.directory, error)
+        }
+        // A restored snapshot would repeat the recovery, and discard what was confirmed since the first one.
+        if directory.counts != nil, directory.memory != .current, !nextStart.acceptsOlderCopy,
+            recovered.groups.contains(where: { $0.group == .topology && ReplicaMetadata(storedIn: $0).awaitsEpoch })
+        {
+            throw .staleRecovery(directory: configuration.directory)
         }
         contents = Mutex((log, recovered))
         opening = DirectoryOpening(

@@ -78,7 +78,7 @@ struct RecoverCommand: DataDirectoryCommand {
         try exitingOnFailure { () throws(LogStoreFailure) in try write(report.order) }
         print(
             "\(plural(report.recoverableCount, "Raft group")) will continue without the lost nodes. "
-                + "Run this command on every surviving node, then start them all")
+                + "Run this command on every surviving node, then start them all within an hour")
         if report.hasDamage { throw ExitCode.failure }
     }
 
@@ -90,7 +90,7 @@ struct RecoverCommand: DataDirectoryCommand {
         guard isAgreed || askForConfirmation() else { return try fail("nothing was written") }
         defer { restoreOwnership() }
         try exitingOnFailure { () throws(LogStoreFailure) in try write(.olderCopy) }
-        print("The node will use this restored data directory at its next start")
+        print("The node will use this restored data directory if it starts within an hour")
     }
 
     private func acceptMove() throws {
