@@ -9,7 +9,7 @@ import subprocess
 
 import pytest
 from cluster_state import after, log_of
-from data_directories import await_unused_incarnation, restore_copy, stop_and_copy
+from data_directories import await_unused_incarnation, reboot, restore_copy, stop_and_copy
 from local_cluster import OFFSET, run, wait_for
 from traffic import count, declare, publish
 
@@ -92,6 +92,8 @@ def test_stopping_node_does_not_reexec(offset_at_rollback, tmp_path):
     # A node handles SIGTERM only once it has started. Pause its peers, so that they reject it no earlier than that.
     for node in (1, 3):
         run("Cluster/node", node, "pause")
+    # The machine's memory would prove the rollback during the start.
+    reboot(2)
     gate = start_with_gate("next-start", tmp_path)
     wait_for(accepted_connection, what="the management API").close()
     for node in (1, 3):
