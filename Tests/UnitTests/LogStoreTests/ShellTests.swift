@@ -209,6 +209,9 @@ private final class SharedModel: Sendable {
         let count: UInt64 = 60
         for index in 1...count { writer.submit([.entry(entry(index, size: 900))], ticket: index) }
         _ = await spaces.wait { $0.contains(.exhausted) }
+        // The writer reports the full disk just before it publishes the start of the stalled write.
+        let deadline = Date.now + 30
+        while writer.oldestUnfinishedSync(at: .distantFuture) == .zero, Date.now < deadline { await Task.yield() }
         #expect(completions.all.count < Int(count))
         #expect(writer.oldestUnfinishedSync(at: .distantFuture) > .zero)
         disk.freeUpSpace()
