@@ -95,3 +95,14 @@ def test_jobs_stay_if_no_other_worker_may_take_them(queue):
         holder.channel.connection.close()
         wait_for(lambda name=name: message_count(channel, name) == 0, what="an empty queue")
         channel.queue_delete(name)
+
+
+def test_a_worker_that_returns_gets_no_job_beyond_its_prefetch_count(queue):
+    first, second = busy_worker(queue), worker(2, queue)
+    with frozen_node():
+        second.wait(1, seconds=30)
+    confirming(connect(FROZEN)).basic_publish("", queue, b"next", PERSISTENT)
+    assert len(first.rest(1)) == 1 and message_count(first.channel, queue) == 1
+    first.ack(first.messages[0])
+    assert [message.body for message in first.wait(2)] == [b"job", b"next"]
+    first.channel.connection.close()

@@ -127,6 +127,14 @@ extension QueueClient {
         return sequence
     }
 
+    /// Says how many of a consumer's reclaimed deliveries the client has yet to settle.
+    public mutating func holdsReclaimed(_ session: SessionID, consumer: UInt32, through number: UInt64, count: UInt32) {
+        guard let index = open(session) else { return }
+        encodeSettlements(index)
+        _ = begin(index, size: 0)
+        encoder.holdsReclaimed(consumer: consumer, through: number, count: count)
+    }
+
     /// Acknowledges deliveries. Acknowledgements are buffered and merged into ranges, until a flush sends them or the
     /// session issues another command. Publishes, `annotate`, `reread` and stream commands leave the buffer alone,
     /// and may therefore reach the queue first.

@@ -33,6 +33,18 @@ struct ReclaimTests {
         #expect(queue.machine.messagesUnacknowledged == 2)
     }
 
+    @Test func reclaimedMessagesCountTowardsThePrefetchLimitUntilTheClientSettlesThem() throws {
+        var queue = overdueQueue()
+        _ = attachOther(prefetch: 3, to: &queue)
+        _ = queue.apply(.gatewayUp(NodeID(2), Incarnation(1)))
+        _ = queue.apply(.session(other, 3), .enqueue(5))
+        queue.machine = try QueueMachine(snapshot: queue.machine.snapshot, settings: QueueSettings())
+        _ = queue.apply(.session(silent, 7), .holdsReclaimed(consumer: 1, through: 2, count: 0))
+        #expect(queue.machine.messagesReady == 5, "the report is from before the last reclaim")
+        _ = queue.apply(.session(silent, 8), .holdsReclaimed(consumer: 1, through: 3, count: 1))
+        #expect(queue.machine.messagesReady == 3)
+    }
+
     @Test func anExpiredMessageHoldsUpNoLaterOne() {
         var expiring = PublishOptions()
         expiring.expiration = 10

@@ -43,6 +43,8 @@ extension CommandEncoder {
         case .gatewayDown(let node): gatewayDown(node)
         case .gatewayUp(let node, let incarnation): gatewayUp(node, incarnation)
         case .gatewayExpired(let node): gatewayExpired(node)
+        case .holdsReclaimed(let consumer, let last, let count):
+            holdsReclaimed(consumer: consumer, through: last, count: count)
         case .gatewayOverdue(let node): gatewayOverdue(node)
         case .detachUnknown(let consumer): detachUnknown(consumer)
         case .tick: tick()

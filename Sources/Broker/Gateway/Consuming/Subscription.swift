@@ -49,7 +49,9 @@ package final class Subscription: QueueConsumer {
     var onAttached: Operations.Answer<Subscription>?
     private(set) var outstanding = 0
     /// The queue has given the deliveries up to this number to other consumers. Some may not have a tag yet.
-    var reclaimedThrough: UInt64 = 0
+    private(set) var reclaimedThrough: UInt64 = 0
+    /// How many of those the client has received and not settled.
+    private var reclaimedCount = 0
     /// No delivery of this subscription up to this tag is unsettled.
     var settledThrough: UInt64 = 0
     private(set) var deliveredCount: UInt64 = 0
@@ -129,7 +131,8 @@ package final class Subscription: QueueConsumer {
     func admits(_ number: UInt64, _ deliveryRecord: DeliveryRecord, _ message: UnsafeRawBufferPointer) -> Bool {
         if output.bytes.count >= ConnectionOutput.spillSize { output.spill() }
         if (output.isBackedUp || throttle.flow != .full) && requeuesExcess(number) { return false }
-        return !options.usesCredit || credit?.admits(number, deliveryRecord, message) == true
+        guard options.usesCredit else { return number > reclaimedThrough }
+        return credit?.admits(number, deliveryRecord, message) == true
     }
 
     /// Records a delivery to a consumer, and returns its tag.
@@ -204,8 +207,19 @@ package final class Subscription: QueueConsumer {
         case .nack: requeue(numbers, nackReason)
         case .discard: session?.discard(consumer, numbers)
         }
+        if numbers.lowerBound <= reclaimedThrough {
+            noteReclaimed(
+                through: reclaimedThrough, held: reclaimedCount - numbers.clamped(to: 1...reclaimedThrough).count)
+        }
         if let feed { feed.wake() }
         if outstanding == 0 && (state == .cancelled || state == .getting) { table.free(self) }
+    }
+
+    /// Tells the queue how much of the prefetch limit the reclaimed deliveries still take.
+    @inline(never)
+    func noteReclaimed(through last: UInt64, held count: Int) {
+        (reclaimedThrough, reclaimedCount) = (last, count)
+        if consumer != 0 { session?.holdsReclaimed(consumer, through: last, count: UInt32(clamping: count)) }
     }
 
     func requeue(_ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) { session?.requeue(consumer, numbers, reason) }

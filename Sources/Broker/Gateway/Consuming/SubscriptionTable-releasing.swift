@@ -38,8 +38,16 @@ extension SubscriptionTable {
 
     /// Records that the queue has requeued the deliveries up to this number of the chosen subscriptions.
     func noteReclaimed(through last: UInt64, of isChosen: (Subscription) -> Bool) {
-        for case let subscription? in slots where isChosen(subscription) { subscription.reclaimedThrough = last }
-        revoked.insert(unacked.tags { slot, number in number <= self[slot: slot]?.reclaimedThrough ?? 0 })
+        var counts: [UInt32: Int] = [:]
+        let tags = unacked.tags { slot, number in
+            guard number <= last, self[slot: slot].map(isChosen) == true else { return false }
+            counts[slot, default: 0] += 1
+            return true
+        }
+        revoked.insert(tags)
+        for case let subscription? in slots where isChosen(subscription) {
+            subscription.noteReclaimed(through: last, held: counts[subscription.slot] ?? 0)
+        }
     }
 
     /// Called before the client requeues deliveries, so that an open transaction that acknowledges one cannot commit.

@@ -302,6 +302,11 @@ final class QueueSession: QueueSessionDelegate {
         handle.markDirty()
     }
 
+    func holdsReclaimed(_ consumer: UInt32, through number: UInt64, count: UInt32) {
+        handle.client.holdsReclaimed(id, consumer: consumer, through: number, count: count)
+        handle.markDirty()
+    }
+
     func requeue(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) {
         lastRequeue = handle.client.return(id, consumer: consumer, numbers, reason)
         handle.markDirty()

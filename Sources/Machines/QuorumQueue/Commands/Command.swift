@@ -55,6 +55,7 @@ enum CommandTag: UInt8 {
     case commit = 46
     case setClockLead = 55
     case gatewayOverdue = 56
+    case holdsReclaimed = 57
 }
 
 /// The reason why a message is requeued.
@@ -135,6 +136,8 @@ public enum Command: Hashable, Sendable {
     case commit(messages: UInt32)
     /// Sets a consumer's `Lookahead`. Only gateways of releases 0.4.0 and 0.5.0 send it.
     case lookAhead(consumer: UInt32, UInt32)
+    /// Says how many of the reclaimed deliveries up to a number the client has yet to settle. Requires `queue_rules_9`.
+    case holdsReclaimed(consumer: UInt32, through: UInt64, count: UInt32)
     /// Asks for the queue's ``DeadLetterFloor``. Requires `queue_rules_8`.
     case readFloor
     case gatewayDown(NodeID)

@@ -145,6 +145,15 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.writeVarint(UInt64(prefetch))
     }
 
+    /// See ``Command/holdsReclaimed(consumer:through:count:)``.
+    public mutating func holdsReclaimed(consumer: UInt32, through number: UInt64, count: UInt32) {
+        precondition(consumer != 0)
+        beginSessionCommand(.holdsReclaimed)
+        headers.writeVarint(UInt64(consumer))
+        headers.writeVarint(number)
+        headers.writeVarint(UInt64(count))
+    }
+
     /// Sets a consumer's `Lookahead`, as a gateway of release 0.5.0 does. Only tests call it.
     package mutating func lookAhead(consumer: UInt32, _ limit: UInt32) {
         precondition(consumer != 0)

@@ -34,6 +34,9 @@ public struct CommandReader {
             let consumer = try readConsumer()
             return .setPrefetch(consumer: consumer, try reader.readVarint32("prefetch"))
         case .lookAhead: return .lookAhead(consumer: try readConsumer(), try reader.readVarint32("lookahead"))
+        case .holdsReclaimed:
+            return .holdsReclaimed(
+                consumer: try readConsumer(), through: try reader.readVarint(), count: try reader.readVarint32("count"))
         case .settle:
             let consumer = try reader.readVarint32("consumer number")
             return .settle(consumer: consumer, try readDeliveryNumbers())

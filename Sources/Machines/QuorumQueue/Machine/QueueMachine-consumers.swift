@@ -26,6 +26,11 @@ extension QueueMachine {
             } else {
                 settleWithLookahead(numbers, of: slot, into: &effects)
             }
+        case .holdsReclaimed(let number, let last, let count):
+            // A report from before the latest reclaim counts too few. The client's node reports that one too.
+            guard let slot = sessions[index].slot(of: number), consumers[slot].reclaimedThrough == last else { break }
+            consumers[slot].reclaimedCount = min(count, consumers[slot].reclaimedCount)
+            addToRotation(slot)
         case .lookAhead(let number, let limit):
             if let slot = sessions[index].slot(of: number) {
                 consumers[slot].lookahead.limit = UInt16(min(limit, Lookahead.largestLimit))

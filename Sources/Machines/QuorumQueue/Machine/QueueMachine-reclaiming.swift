@@ -42,7 +42,11 @@ extension QueueMachine {
                 }
                 guard last > 0 else { continue }
                 recordReclaim(from: slot, through: last, into: &effects)
+                let heldBefore = consumers[slot].unsettled.count
                 take(1...last, from: slot, .unused)
+                guard consumers[slot].isAttached else { continue }
+                let count = Int(consumers[slot].reclaimedCount) + heldBefore - consumers[slot].unsettled.count
+                consumers[slot].reclaimedCount = UInt32(clamping: count)
             }
             sessions[index].isOverdue = hasReclaimableMessages(in: sessions[index])
         }

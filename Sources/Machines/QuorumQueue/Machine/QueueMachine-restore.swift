@@ -97,8 +97,12 @@ extension QueueMachine {
         }
         for _ in 0..<(try reader.readCount(ofSize: 3)) {
             var consumer = try restoreConsumer(of: session, &reader)
-            if flags & 4 != 0 { consumer.reclaimedThrough = try reader.readVarint() }
-            guard consumer.reclaimedThrough < consumer.nextNumber else { throw .invalid("reclaimed delivery") }
+            if flags & 4 != 0 {
+                consumer.reclaimedThrough = try reader.readVarint()
+                consumer.reclaimedCount = try reader.readVarint32("reclaimed deliveries")
+            }
+            guard consumer.reclaimedThrough < consumer.nextNumber, consumer.reclaimedCount <= consumer.reclaimedThrough
+            else { throw .invalid("reclaimed delivery") }
             if consumer.reclaimedThrough > 0 {
                 hasReclaims = true
             } else if !consumer.isAttached && consumer.id.number != 0 && consumer.unsettled.count == 0 {

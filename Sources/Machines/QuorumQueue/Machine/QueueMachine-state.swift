@@ -72,7 +72,9 @@ extension QueueMachine {
         writer.writeVarint(UInt64(session.consumers.count))
         for sessionConsumer in session.consumers {
             encode(consumers[Int(sessionConsumer.slot)], into: &writer)
-            if hasReclaims { writer.writeVarint(consumers[Int(sessionConsumer.slot)].reclaimedThrough) }
+            guard hasReclaims else { continue }
+            writer.writeVarint(consumers[Int(sessionConsumer.slot)].reclaimedThrough)
+            writer.writeVarint(UInt64(consumers[Int(sessionConsumer.slot)].reclaimedCount))
         }
     }
 

@@ -16,6 +16,8 @@ struct Consumer: Sendable {
     var pausedUntil: UInt64 = 0
     /// The deliveries up to this number that the consumer had not settled were requeued while its node was unreachable.
     var reclaimedThrough: UInt64 = 0
+    /// How many of those the client may still be working on. They keep their places in the prefetch limit.
+    var reclaimedCount: UInt32 = 0
     /// False once the consumer is cancelled, and always false for the `basic.get` pseudo-consumer.
     var isAttached: Bool
     var isSuspended = false
@@ -33,7 +35,7 @@ struct Consumer: Sendable {
     /// How many more messages the consumer may receive if `exemptCount` unsettled ones are exempt from its prefetch.
     @inline(__always)
     func credit(exempting exemptCount: Int) -> Int {
-        let available = max(0, Int(prefetch) &+ exemptCount - unsettled.count)
+        let available = max(0, Int(prefetch) &+ exemptCount &- Int(reclaimedCount) - unsettled.count)
         guard options.usesCredit else { return available }
         return min(available, Int(creditLimit + 1 - min(creditLimit + 1, nextNumber)))
     }

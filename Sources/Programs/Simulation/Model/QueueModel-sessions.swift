@@ -109,6 +109,9 @@ extension QueueModel {
         case .close: close(session)
         case .attach(let number, let options): if !isRefused { attach(id(number), options) }
         case .detach(let number): detach(id(number))
+        case .holdsReclaimed(let number, let last, let count):
+            guard let reclaimed = consumers[id(number)]?.reclaimed, reclaimed.through == last else { break }
+            consumers[id(number)]?.reclaimed.count = min(reclaimed.count, Int(count))
         case .setPrefetch(let number, let prefetch): consumers[id(number)]?.prefetch = prefetch == 0 ? 2_000 : prefetch
         case .settle(let number, let numbers):
             let isAtMostOnce = consumers[id(number)].map { $0.isAutoAck && $0.creditLimit != nil } ?? false
@@ -199,6 +202,7 @@ extension QueueModel {
     mutating func reclaim(from id: ConsumerID, through last: UInt64) {
         let capacity = consumers.filter { canTakeOver($0, $1) }.values.reduce(0) { $0 + $1.capacity }
         let positions = removeHeld(1...last, from: id)
+        consumers[id]?.reclaimed.through = last
         guard !positions.isEmpty else { return }
         let unexpired = positions.filter { live[$0]?.expiry ?? 0 > time }
         if !overdue.contains(id.session) || unexpired.count > capacity || unexpired.last != positions.last
@@ -206,6 +210,7 @@ extension QueueModel {
         {
             fail("held messages stay", "\(id) lost \(positions.count) messages, and others can take \(capacity)")
         }
+        consumers[id]?.reclaimed.count += positions.count
         records.reclaimed[id.session.gateway.node, default: []].formUnion(
             positions.compactMap { live[$0]?.stamp.message })
         for position in positions { requeue(position, .unused, until: machine.time) }

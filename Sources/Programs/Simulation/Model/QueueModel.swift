@@ -61,11 +61,15 @@ struct QueueModel {
         var creditLimit: UInt64?
         /// The number of dead letters that the consumer has reported as blocked.
         var blocked = 0
+        /// The last delivery that was taken from the consumer, and how many such its client may still hold.
+        var reclaimed: (through: UInt64, count: Int) = (0, 0)
         /// The delivery number of the last suspected poison message, and the end of the pause that it caused.
         var poisonCandidate: (number: UInt64, until: UInt64)?
 
         /// How many more messages the consumer may get now.
-        var capacity: Int { min(Int(prefetch) - held.count, creditLimit.map { Int($0) + 1 - Int(nextNumber) } ?? .max) }
+        var capacity: Int {
+            min(Int(prefetch) - held.count - reclaimed.count, creditLimit.map { Int($0) + 1 - Int(nextNumber) } ?? .max)
+        }
     }
 
     struct Receiver: Hashable {

@@ -166,10 +166,8 @@ final class QueueWorkload: CustomStringConvertible {
             queue.group, by: pool.process, consumer, isRedelivered: delivery.isRedelivered, delivery.body)
         guard !consumer.isAutoAck else { return }
         deliveries.append((delivery.tag, consumer, message))
-        // Deliveries that were taken back while the node was unreachable do not count. For a single active consumer,
-        // the model does not say which those are.
-        let reclaimed = simulation.queueChecker.models[queue.group]?.records.reclaimed[pool.process.node] ?? []
-        let unsettledCount = deliveries.count { $0.consumer === consumer && $0.message.map(reclaimed.contains) != true }
+        // A single active consumer is exempt: after its node was unreachable, it may hold revoked deliveries too.
+        let unsettledCount = deliveries.count { $0.consumer === consumer }
         if !consumer.tag.isEmpty && !hasSingleActiveConsumer && unsettledCount > consumer.prefetch {
             simulation.fail(
                 "credit",
