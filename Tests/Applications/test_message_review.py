@@ -88,7 +88,7 @@ def test_worker_crashes_make_the_test_of_a_buggy_worker_fail(tmp_path, worker, r
     assert (run.status, run.findings) == (0 if worker == "correct" else 1, {})
 
 
-def test_auto_delete_work_queue_gets_a_note_but_no_finding(tmp_path):
+def test_auto_delete_work_queue_that_loses_nothing_gets_no_finding(tmp_path):
     program = """if True:
         import os, pika
         channel = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"])).channel()
@@ -98,8 +98,8 @@ def test_auto_delete_work_queue_gets_a_note_but_no_finding(tmp_path):
         channel.basic_ack(next(channel.consume("jobs"))[0].delivery_tag)
         channel.connection.close()"""
     run = Run(tmp_path, "--faults none", "python", "-c", program)
-    [client] = run.clients.values()
-    assert run.findings == {} and "'jobs' as if from a work queue" in client["notes"][0]
+    [queue] = run.review["queues"]
+    assert run.findings == {} and (queue["name"], queue["stored"], queue["acknowledged"]) == ("(temporary queues)", 1, 1)
 
 
 @LONG

@@ -46,21 +46,22 @@ struct ClientHistory: Sendable {
         let lastOpenedByName = Dictionary(run.connections.map { ($0.name, $0.opened) }) { $1 }
         var groups: [[ConnectionRecord]] = []
         var groupOfName: [String: Int] = [:]
-        // The connections that ended during a fault, and whose names were never used again.
-        var unreplacedConnections: [ConnectionRecord] = []
+        // The connections that ended during a fault, and whose names were never used again, the last to end first.
+        let unreplaced = run.connections.filter {
+            $0.end?.fault != nil && lastOpenedByName[$0.name, default: 0] < $0.end?.time ?? 0
+        }
+        var unreplacedByKind = Dictionary(
+            grouping: unreplaced.sorted { $0.end?.time ?? 0 > $1.end?.time ?? 0 }, by: \.kind)
         for connection in run.connections {
             if groupOfName[connection.name] == nil {
-                let replacedConnection = unreplacedConnections.firstIndex(where: connection.mayReplace).map {
-                    unreplacedConnections.remove(at: $0)
-                }
-                groupOfName[connection.name] = replacedConnection.flatMap { groupOfName[$0.name] } ?? groups.count
+                let kind = connection.kind
+                let replaces = unreplacedByKind[kind]?.last?.end?.time ?? .infinity < connection.opened
+                let replaced = replaces ? unreplacedByKind[kind]?.popLast() : nil
+                groupOfName[connection.name] = replaced.flatMap { groupOfName[$0.name] } ?? groups.count
             }
             let group = groupOfName[connection.name, default: 0]
             if group == groups.count { groups.append([]) }
             groups[group].append(connection)
-            if let end = connection.end, end.fault != nil, lastOpenedByName[connection.name, default: 0] < end.time {
-                unreplacedConnections.append(connection)
-            }
         }
         return groups.map { ClientHistory($0, faults: run.faults) }
     }
@@ -101,12 +102,10 @@ extension ConnectionRecord {
     var consumes: Bool { activity.subscriptions.keys.contains { $0 != ClientActivity.temporaryQueues } }
     fileprivate var messageCount: Int { activity.published + activity.delivered }
 
-    fileprivate func mayReplace(_ other: ConnectionRecord) -> Bool {
-        guard listener == other.listener, activity.isDecoded == other.activity.isDecoded, opened > other.end?.time ?? 0
-        else { return false }
-        // For other protocols, ignore the name: client IDs are random, and may not have been read in time.
-        return !activity.isDecoded
-            || activity.library == other.activity.library && name.withoutCounters == other.name.withoutCounters
+    /// What a connection shares with the one that it replaces. For other protocols, that does not include the name:
+    /// client IDs are random, and may not have been read in time.
+    fileprivate var kind: [String?] {
+        activity.isDecoded ? [listener, activity.library, name.withoutCounters] : [listener]
     }
 }
 

@@ -15,27 +15,36 @@ struct ClientReview: Sendable {
     private(set) var findings: [Finding] = []
     /// The questions that the run could not answer.
     private(set) var unanswered: [String] = []
-    /// Remarks that do not fail the run.
-    private(set) var notes: [String] = []
-    let hasUnverifiedMessages: Bool
+    /// Those of the questions that concern the fate of its messages.
+    let unverified: [String]
     private let run: RunEvidence
     private let hasSucceeded: Bool
     /// Whether the user's command exited with an error by itself, as it does after an unhandled error.
     private let hasFailed: Bool
 
-    init(_ history: ClientHistory, in run: RunEvidence, outcome: RunReview.Outcome, ignoring ignored: [Finding.Kind]) {
+    /// - Parameter messages: what the account says about this client.
+    init(
+        _ history: ClientHistory, _ messages: AccountReview.Share, in run: RunEvidence, outcome: RunReview.Outcome,
+        ignoring ignored: [Finding.Kind]
+    ) {
         self.history = history
         self.run = run
         hasSucceeded = outcome == .exited(0)
         hasFailed = outcome.hasExitedByItself && !hasSucceeded
-        let messages = MessageReview(history, in: run, hasExited: outcome.hasExitedByItself)
-        hasUnverifiedMessages = !messages.unverified.isEmpty
-        (findings, unanswered, notes) = (messages.findings, messages.unverified, messages.notes)
+        (findings, unanswered, unverified) = (
+            messages.findings, messages.unverified + messages.remarks, messages.unverified
+        )
         checkReconnection(explained: checkAddresses())
         checkResubscription()
-        checkPublishing()
-        checkConsuming()
+        checkPublishing(lost: messages.unsent)
+        checkConsuming(lost: messages.undelivered)
         checkHeartbeat()
+        if findings.contains(where: { [.noConfirms, .notResent].contains($0.kind) }) {
+            unanswered.append("How many more it lost: what fails inside its library, or with a node, may not be seen.")
+        }
+        if findings.contains(where: { $0.kind == .automaticAcknowledgement }) {
+            unanswered.append("How many more it lost: it may drop what it has received when its connection fails.")
+        }
         findings.removeAll { ignored.contains($0.kind) }
         if history.connections[0].activity.name == nil, history.recoveries.contains(where: { $0.hit.count > 1 }),
             !unanswered.contains(where: { $0.hasSuffix(Self.advice) })
@@ -62,9 +71,6 @@ struct ClientReview: Sendable {
         let connections = history.connections
         for outage in run.outages where outage.node == node {
             let end = outage.ended ?? run.ended
-            let downNodes = Set(
-                run.outages.filter { $0.began < end && $0.ended ?? .infinity > outage.began }.map(\.node))
-            guard run.nodes - downNodes.count >= majority(of: run.nodes) else { continue }
             let next = connections.firstIndex(openedAfter: outage.began)
             let connectsOften = [1.0, 2, 3].allSatisfy {
                 connections.firstIndex(openedAfter: outage.began - $0)
@@ -74,6 +80,9 @@ struct ClientReview: Sendable {
                 !$0.wasIdle && (outage.began - 0.5...max(end, outage.began)).contains($0.time)
             }
             guard wasCutOff || connectsOften else { continue }
+            let downNodes = Set(
+                run.outages.filter { $0.began < end && $0.ended ?? .infinity > outage.began }.map(\.node))
+            guard run.nodes - downNodes.count >= majority(of: run.nodes) else { continue }
             // Do not mistake a client that is slow to reconnect for one that waits for its only node.
             let reconnectDelay =
                 connectsOften ? 0 : recoveriesFromLoss.compactMap(\.secondsUntilReconnect).min() ?? .infinity
@@ -158,6 +167,13 @@ struct ClientReview: Sendable {
         } else if history.connections.allSatisfy({ $0.activity.heartbeat == nil }) {
             unanswered.append("Its name and its heartbeat: its connections ended before the nodes were asked.")
         }
+        if let silent = history.connections.first(where: { $0.activity.silence != nil }) {
+            addFinding(
+                .missedHeartbeats,
+                "It held jobs from \(quoted(Array(silent.activity.subscriptions.keys))), and sent nothing for "
+                    + "\((silent.activity.silence ?? 0).withUnit) before it lost its connection at "
+                    + "\(timeText(silent.end?.time ?? 0)), with a heartbeat of \(silent.activity.heartbeat ?? 0) s.")
+        }
     }
 
     // MARK: Messages
@@ -196,30 +212,23 @@ struct ClientReview: Sendable {
         }
     }
 
-    private mutating func checkPublishing() {
-        let unsafeCount = history.total(\.publishedWithoutConfirms)
-        let lost = history.total(\.lostPublishes)
-        if unsafeCount > 0 {
-            let lossRemark = lost > 0 ? " At least \(lost.withCommas) of them never reached a node." : ""
-            addFinding(
-                .noConfirms, causedHarm: lost > 0,
-                "It published \(unsafeCount.counted("message")) without confirms.\(lossRemark)"
-            )
-        }
-        let dropped = history.connections.sum {
-            max(0, min(run.unroutable[$0.id] ?? 0, $0.activity.published) - $0.activity.broadcasts)
-        }
-        if dropped > 0 {
-            let exchanges = history.connections.filter { run.unroutable[$0.id] ?? 0 > 0 }.flatMap(
-                \.activity.uncheckedExchanges)
-            addFinding(
-                .unroutable,
-                "The nodes dropped at least \(dropped.withCommas) of its messages, which matched no queue. Those "
-                    + "connections published to \(quoted(exchanges, empty: "the default exchange")).")
-        }
+    private mutating func addFinding(_ kind: Finding.Kind, lost: AccountReview.Loss?, _ evidence: String) {
+        findings.append(
+            Finding(
+                kind: kind, causedHarm: lost != nil, evidence: evidence, messages: lost?.count, queue: lost?.queue,
+                example: lost?.example))
     }
 
-    private mutating func checkConsuming() {
+    private mutating func checkPublishing(lost: AccountReview.Loss?) {
+        guard case let count = history.total(\.publishedWithoutConfirms), count > 0 else { return }
+        let lossRemark = lost.map {
+            " At least \($0.count.withCommas) of them never reached \($0.queue.map { "'\($0)'" } ?? "a node")."
+        }
+        addFinding(
+            .noConfirms, lost: lost, "It published \(count.counted("message")) without confirms.\(lossRemark ?? "")")
+    }
+
+    private mutating func checkConsuming(lost: AccountReview.Loss?) {
         if history.connections.contains(where: { !$0.activity.isDecoded }) {
             unanswered.append("How it publishes and consumes: that is reviewed only for AMQP 0-9-1 over plain TCP.")
         }
@@ -228,13 +237,16 @@ struct ClientReview: Sendable {
             .filter { $0.key != ClientActivity.temporaryQueues }
         let autoAckQueues = subscriptions.filter(\.value.isAutoAck).map(\.key)
         let autoAckedCount = history.total(\.autoAcknowledged)
-        let lost = history.total(\.lostDeliveries)
-        if !autoAckQueues.isEmpty || autoAckedCount + lost > 0 {
+        if !autoAckQueues.isEmpty || autoAckedCount > 0 || lost != nil {
             let source = autoAckQueues.isEmpty ? "by basic.get" : "from \(quoted(autoAckQueues))"
-            let lossRemark = lost > 0 ? " At least \(lost.withCommas) more left their queue and never reached it." : ""
+            let lossRemark = lost.map {
+                " At least \($0.count.withCommas) more left '\($0.queue ?? "")' and never reached it."
+            }
             addFinding(
-                .automaticAcknowledgement, causedHarm: lost > 0,
-                "It took \(autoAckedCount.counted("message")) \(source) with automatic acknowledgement.\(lossRemark)")
+                .automaticAcknowledgement, lost: lost,
+                "It took \(autoAckedCount.counted("message")) \(source) with automatic "
+                    + "acknowledgement.\(lossRemark ?? "")"
+            )
         }
         let queuesWithoutPrefetch = subscriptions.filter(\.value.lacksPrefetch).map(\.key)
         if !queuesWithoutPrefetch.isEmpty {

@@ -1,50 +1,17 @@
 package import Bench
 import ClientObserver
+import Foundation
 import LocalCluster
-import ManagementFormat
+package import ManagementFormat
 import Primitives
 
 extension RunReview {
-    private var lost: Int {
-        clients.sum { client in
-            let kinds = Set(client.findings.map(\.kind))
-            return client.findings.filter { $0.kind == .notResent }.sum { $0.messages ?? 0 }
-                + (kinds.contains(.noConfirms) ? client.history.total(\.lostPublishes) : 0)
-                + (kinds.contains(.automaticAcknowledgement) ? client.history.total(\.lostDeliveries) : 0)
-        }
-    }
-
-    private var result: String {
-        var failures: [String] = []
-        if lost > 0 { failures.append("the application lost \(lost.counted("message"))") }
-        let faultyClients = clients.filter { !$0.findings.isEmpty }.map(\.history.name)
-        if findingCount > 0 {
-            let names =
-                faultyClients.isEmpty
-                ? ""
-                : " in " + (faultyClients.count > 3 ? faultyClients.count.counted("client") : faultyClients.listed())
-            failures.append("the review has \(findingCount.counted("finding"))\(names)")
-        }
-        if outcome.hasExitedByItself && outcome.status != 0 {
-            failures.append("the command exited with \(outcome.status)")
-        }
-        failures += run.crashedNodes.map { "node \($0) exited unexpectedly" } + [run.earlyEndReason].compactMap(\.self)
-        guard failures.isEmpty else { return "FAILED: " + failures.joined(separator: "; ") + "." }
-        guard !hits.isEmpty else { return "UNKNOWN: no fault hit a client, so the run has tested nothing." }
-        let end =
-            outcome.hasExitedByItself
-            ? "" : outcome == .timedOut ? ", until --timeout ended the command" : ", until the command was ended"
-        return "\(clients.count.counted("client")) came through \(hits.count.counted("fault")) without a finding\(end)."
-    }
-
-    private var keyMetrics: [KeyMetric] {
+    private var brokerMetrics: [KeyMetric] {
         let failover = run.failovers.values.max().flatMap { $0 > 0 ? $0.withUnit : nil }
         let recoveries = clients.flatMap { client in
             client.history.recoveries.map { (client.history.name, $0.secondsUntilNextMessage ?? 0) }
         }
         let slowest = recoveries.max { $0.1 < $1.1 }.flatMap { $0.1 > 0 ? $0 : nil }
-        let isUndecided = lost == 0 && clients.contains(where: \.hasUnverifiedMessages)
-        let published = clients.sum { $0.history.total(\.published) }
         return [
             .failoverTime(
                 failover ?? "none",
@@ -52,26 +19,7 @@ extension RunReview {
             .longestWait(
                 slowest?.1.withUnit ?? "none",
                 note: slowest.map { "of \($0.0), for its next message" } ?? "no client had to wait"),
-            .messagesLost(
-                isUndecided ? nil : UInt64(lost), note: "seen on the wire, of \(published.withCommas) published"),
         ]
-    }
-
-    private var timeline: Timeline {
-        var timeline = Timeline(duration: run.ended - run.began)
-        timeline.events = run.faults.map { fault in
-            let name = ([fault.kind] + fault.nodes.map(String.init)).joined(separator: " ")
-            return Timeline.Event(name, from: fault.began - run.began, to: (fault.ended ?? run.ended) - run.began)
-        }
-        timeline.outages = Dictionary(grouping: clients.flatMap(\.history.recoveries), by: \.fault.id).values
-            .compactMap { recoveries in
-                recoveries.compactMap { recovery in
-                    (recovery.secondsUntilNextMessage
-                        ?? (recovery.lost.isEmpty || recovery.wasIdle ? nil : run.ended - recovery.time))
-                        .map { (from: recovery.time - run.began, length: $0) }
-                }.max { $0.length < $1.length }
-            }
-        return timeline
     }
 
     private var connectionChart: Chart {
@@ -87,32 +35,60 @@ extension RunReview {
         return .spans("The connections of each client", lanes, until: run.ended - run.began, x: "seconds")
     }
 
-    package func html(repetition: String, environment: RunEnvironment) -> String {
-        let hasPassed = !result.hasPrefix("FAILED") && !hits.isEmpty
-        var page = ReportPage(title: "Review of an application", result: result, isClean: hasPassed)
+    /// The directory that holds `docs`: that of an archive, of the sources, or of a package.
+    private static var manualRoot: URL? {
+        let directory = URL(fileURLWithPath: Invocation.executable).resolvingSymlinksInPath()
+            .deletingLastPathComponent()
+        return [directory, directory.appending(path: "../../..").standardized, URL(filePath: "/usr/share/doc/warren")]
+            .first { Files.exists($0.path + "/docs/applications.md") }
+    }
+
+    /// - Parameter record: the result of `json`.
+    package func html(record: JSON, environment: RunEnvironment) -> String {
+        var page = ReportPage(title: "Review of an application", result: verdict, isClean: isClean)
         page.metrics(keyMetrics)
-        page.charts([.timeline("Faults, and the longest wait of a client after each", timeline)])
-        for client in shownClients { for finding in client.findings { page.warning(finding.text(about: client)) } }
-        for remark in remarks { page.warning(remark) }
-        if !accounts.isEmpty {
-            page.section("What happened to the messages of each queue", isOpen: true)
-            page.table(accountRows)
+        let root = Self.manualRoot
+        func add(_ finding: Finding, about client: ClientReview?, link: [(String, String)]) {
+            let rows = [
+                ("Example", finding.example.flatMap { $0.isEmpty ? nil : $0 }), ("Why it matters", finding.consequence),
+                ("Change", finding.advice(for: client)), ("Manual", root == nil ? finding.manual : nil),
+            ]
+            let manual = root.map { [("How to fix it", URL(filePath: $0.path + "/").absoluteString + finding.manual)] }
+            page.finding(
+                finding.observation(about: client), code: "\(finding.label.uppercased()) (\(finding.kind.rawValue))",
+                rows: rows.compactMap { name, text in text.map { (name, $0) } },
+                links: (manual ?? []) + link + (finding.queue == nil ? [] : [("The queue's account", "#queues")]))
         }
-        for client in shownClients {
-            page.section("Client: \(client.history.name)")
-            page.paragraph(client.history.summary)
-            page.list(client.notes.map { "Note: \($0)" } + client.unanswered.map { "Not observed: \($0)" })
-            if !client.history.recoveries.isEmpty { page.table(table(client.history.recoveries)) }
+        for (index, client) in shownClients.enumerated() {
+            for finding in client.findings { add(finding, about: client, link: [("The client", "#client-\(index)")]) }
         }
-        page.section("Faults and connections")
+        for finding in otherFindings { add(finding, about: nil, link: []) }
+        let doubts = shownClients.flatMap { client in client.unverified.map { "\(client.history.name): \($0)" } }
+        for remark in remarks + doubts.map({ "Not observed for " + $0 }) { page.warning(remark) }
+        if !account.rows.isEmpty {
+            page.section("What happened to the messages of each queue", id: "queues", isOpen: true)
+            page.table(account.table(limit: Self.rowLimit))
+            page.accounts(
+                [("messages", account.equations)],
+                explanation: "A publish is stored in each queue that it matches, and a dead letter in its next queue.")
+        }
+        page.section("Faults, and the broker's failover")
+        page.metrics(brokerMetrics)
+        page.charts([.timeline("Faults, failovers and the clients' waits", Timeline(measurement: SavedValue(record)))])
         page.charts([connectionChart])
         let rows = run.faults.map {
             ["\(($0.began - run.began).fixed(1)) s", $0.kind, $0.text, hits[$0.id, default: []].summary(for: $0)]
         }
         page.table([["at", "fault", "effect", "hit"]] + rows, labels: 4)
+        for (index, client) in shownClients.enumerated() {
+            page.section("Client: \(client.history.name)", id: "client-\(index)")
+            page.paragraph(client.history.summary)
+            page.list(client.unanswered.map { "Not observed: \($0)" })
+            if !client.history.recoveries.isEmpty { page.table(table(client.history.recoveries)) }
+        }
         // Show the command that repeats the run, with its seed, instead of the one that was typed.
         var environment = environment
-        environment.command = repetition
+        environment.command = record["repeat"]?.string ?? environment.command
         return page.html(runInfo: [("Nodes", "\(run.nodes)")], environment: environment)
     }
 }

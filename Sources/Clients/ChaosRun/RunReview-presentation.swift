@@ -6,11 +6,8 @@ package import ManagementFormat
 import Primitives
 
 extension RunReview {
-    /// The maximum number of clients in the terminal and on the page. The JSON report has all.
-    private static let clientLimit = 50
-
     var shownClients: some Collection<ClientReview> {
-        (clients.filter { !$0.findings.isEmpty } + clients.filter(\.findings.isEmpty)).prefix(Self.clientLimit)
+        (clients.filter { !$0.findings.isEmpty } + clients.filter(\.findings.isEmpty)).prefix(Self.rowLimit)
     }
 
     private var headline: String {
@@ -19,11 +16,10 @@ extension RunReview {
     }
 
     var remarks: [String] {
-        otherFindings.map { $0.text(about: nil) }
-            + run.crashedNodes.map { "Node \($0) exited unexpectedly; see its log." }
+        run.crashedNodes.map { "Node \($0) exited unexpectedly; see its log." }
             + unanswered.map { "Not observed: \($0)" }
-            + (clients.count > Self.clientLimit
-                ? ["--json has the other \(clients.count - Self.clientLimit) clients."] : [])
+            + (clients.count > Self.rowLimit
+                ? ["--json has the other \(clients.count - Self.rowLimit) clients."] : [])
     }
 
     /// The seconds for which the broker's queues were without a leader; nil if that is unknown.
@@ -51,32 +47,63 @@ extension RunReview {
             }
     }
 
-    var accountRows: [[String]] {
-        let rest = accounts.count - Self.clientLimit
-        return [QueueAccount.columns] + accounts.prefix(Self.clientLimit).map(\.cells)
-            + (rest > 0 ? [["\(rest) more"]] : [])
+    var keyMetrics: [KeyMetric] {
+        func metric(_ label: String, _ count: Int, _ note: String, isBad: Bool = false) -> KeyMetric {
+            KeyMetric(label, count.withCommas, note: note, isBad: isBad)
+        }
+        // Replies and broadcasts are no jobs.
+        let automatic = account.queues.sum { $0.isTemporary ? 0 : $0[.autoAcknowledged] }
+        let parked = account.total(.parked)
+        let stranding: [Finding.Kind] = [.neverAcknowledged, .stalled, .parked, .endlessRedelivery]
+        let isStranded = (clients.flatMap(\.findings) + otherFindings).contains { stranding.contains($0.kind) }
+        return [
+            metric(
+                "Jobs acknowledged",
+                account.queues.sum { $0.observed?.takesReplies == true ? 0 : $0[.acknowledged] } + automatic,
+                automatic > 0
+                    ? "\(automatic.withCommas) with auto_ack" : "after \(account.published.withCommas) publishes"),
+            metric("Jobs repeated", account.rows.sum(\.repeated), "reached a client more than once"),
+            KeyMetric(
+                "Jobs lost", lost == 0 && !isAccountComplete ? "unknown" : lost.withCommas,
+                note: lost > 0
+                    ? "as far as the run could see"
+                    : isAccountComplete ? "none was found" : "see what was not observed",
+                isBad: lost > 0),
+            metric(
+                "Jobs left", account.total(.left) + parked,
+                parked > 0 ? "\(parked.withCommas) of them parked" : "in the queues at the end", isBad: isStranded),
+        ]
     }
 
     package var text: String {
         func paragraph(_ text: String, indent: Int) -> String {
             String(TerminalText.wrap(text.printable, indent: indent + 2).dropFirst(2))
         }
-        var lines = ["", "Review: " + headline]
+        func text(of finding: Finding, about client: ClientReview?) -> [String] {
+            let example = finding.example.flatMap { $0.isEmpty ? nil : " Example: \"\($0)\"." } ?? ""
+            let text = "\(finding.observation(about: client))\(example) \(finding.consequence) "
+            // Scripts search for the level and the kind in the last line.
+            return [
+                paragraph(text + finding.advice(for: client), indent: 2),
+                "    \(finding.label.uppercased()) (\(finding.kind.rawValue)): \(finding.manual)",
+            ]
+        }
+        var lines = ["", "Review: " + headline] + (account.rows.isEmpty ? [] : ["", keyMetrics.text])
         for client in shownClients {
             lines += ["", paragraph("\(client.history.name): \(client.history.summary)", indent: 0)]
-            lines += client.findings.flatMap { finding in
-                let parts = finding.text(about: client).split(separator: "\n")
-                return [paragraph(parts.dropLast().joined(separator: " "), indent: 2), "    " + (parts.last ?? "")]
-            }
-            lines += client.notes.map { paragraph("Note: \($0)", indent: 2) }
+            lines += client.findings.flatMap { text(of: $0, about: client) }
             lines += client.unanswered.map { paragraph("Not observed: \($0)", indent: 2) }
             let all = client.history.recoveries
             let slowest = all.sorted { $0.recoverySeconds > $1.recoverySeconds }.prefix(12).sorted { $0.time < $1.time }
             if slowest.count < all.count { lines.append("  The slowest \(slowest.count) of \(all.count) recoveries:") }
             if !all.isEmpty { lines.append(TerminalText.table(table(slowest))) }
         }
+        lines += otherFindings.flatMap { [""] + text(of: $0, about: nil) }
         lines += remarks.flatMap { ["", paragraph($0, indent: 0)] }
-        if !accounts.isEmpty { lines += ["", TerminalText.table(accountRows.map { $0.map(\.printable) })] }
+        if !account.rows.isEmpty {
+            let table = account.table(limit: Self.rowLimit).map { $0.map(\.printable) }
+            lines += ["", account.equations.text, "", TerminalText.table(table)]
+        }
         return (lines + ["", ""]).joined(separator: "\n")
     }
 
@@ -94,6 +121,7 @@ extension RunReview {
             return [
                 "kind": .string(fault.kind), "text": .string(fault.text),
                 "at_ms": milliseconds(fault.began - run.began),
+                "duration_ms": milliseconds((fault.ended ?? run.ended) - fault.began),
                 "broker_ms": milliseconds(leaderlessSeconds(fault)), "connections": .array(connections),
             ]
         }
@@ -110,35 +138,72 @@ extension RunReview {
                 history.isDecoded ? .count(history.total(value)) : .null
             }
             return [
-                "name": .string(history.name), "connections": .count(history.connections.count),
+                "name": .string(history.name), "connections": .count(history.connections.sum(\.count)),
                 "nodes": .array(history.nodes.map(JSON.count)), "published": count(\.published),
                 "delivered": count(\.delivered), "redelivered": count(\.redelivered),
                 "findings": .array(client.findings.map { $0.json(about: client) }),
-                "notes": .array(client.notes.map(JSON.string)), "recoveries": .array(recoveries),
+                "notes": [], "recoveries": .array(recoveries),
                 "not_observed": .array(client.unanswered.map(JSON.string)),
             ]
         }
-        return [
+        var publishes = Dictionary(uniqueKeysWithValues: account.publishes.map { ($0.fate, JSON.count($0.count)) })
+        publishes["total"] = .count(account.published)
+        let members: [String: JSON] = [
             "seed": .unsigned(seed), "repeat": .string(repetition), "exit_code": .count(exitCode),
             "command_exit_code": outcome == .timedOut ? .null : .count(outcome.status),
             "timed_out": .bool(outcome == .timedOut), "duration_ms": milliseconds(run.ended - run.began),
             "faults": .array(faults), "faults_that_hit": .count(hits.count), "clients": .array(clients),
-            "other_findings": .array(otherFindings.map { $0.json(about: nil) }), "queues": .array(accounts.map(\.json)),
+            "other_findings": .array(otherFindings.map { $0.json(about: nil) }),
+            "publishes": .object(publishes), "queues": .array(account.rows.map(\.json)),
             "crashed_nodes": .array(run.crashedNodes.map(JSON.count)),
-            "not_observed": .array(unanswered.map(JSON.string)),
+            "not_observed": .array(unanswered.map(JSON.string)), "ok": .bool(exitCode == 0),
+        ]
+        return .object(members.merging(measurement) { $1 })
+    }
+
+    /// The members that the run shares with one of `warren measure`, from which the timeline and comparisons are made.
+    private var measurement: [String: JSON] {
+        func time(_ time: Double?) -> JSON { .rounded(max(0, (time ?? run.ended) - run.began) * 1_000) }
+        func span(_ fault: FaultRecord, at start: Double, _ seconds: Double, node: Int? = nil) -> JSON {
+            [
+                "cause": .string(fault.text), "at_ms": time(start), "duration_ms": .rounded(max(0, seconds) * 1_000),
+                "node": .optional(node.map { "node \($0)" }),
+            ]
+        }
+        let outages = run.faults.compactMap { fault in
+            run.failovers[fault.id].flatMap { $0 > 0 ? span(fault, at: fault.began, $0) : nil }
+        }
+        // The longest wait for each fault and node.
+        let waits = Dictionary(grouping: clients.flatMap(\.history.recoveries)) { [$0.fault.id, $0.hit[0].node] }.values
+            .compactMap { $0.max { $0.secondsUntilNextMessage ?? 0 < $1.secondsUntilNextMessage ?? 0 } }
+            .sorted { $0.time < $1.time }.compactMap { recovery in
+                recovery.secondsUntilNextMessage.map {
+                    span(recovery.fault, at: recovery.time, $0, node: recovery.hit[0].node)
+                }
+            }
+        let nodes = (1...run.nodes).map { node -> JSON in
+            let down = run.outages.filter { $0.node == node }.map { JSON.array([time($0.began), time($0.ended)]) }
+            return ["name": .string("node \(node)"), "down_ms": .array(down)]
+        }
+        return [
+            "verdict": .string(verdict), "resolution_ms": .count(1), "outages": .array(outages),
+            "client_waits": .array(waits),
+            "nodes": .array(nodes),
+            "confirmed": .count(run.messages.routes.sum(\.confirmed)),
+            "lost": .count(lost == 0 && !isAccountComplete ? nil : lost),
         ]
     }
 }
 
 extension Finding {
-    /// The client's name, what went wrong, and how to fix it. Scripts search for the level and the kind in the last
-    /// line.
-    func text(about client: ClientReview?) -> String {
-        let name = client?.history.name
-        let start =
-            name.map { evidence.hasPrefix("It ") ? $0 + evidence.dropFirst(2) : "\($0): \(evidence)" } ?? evidence
-        let call = client?.library.map { " " + $0.call(for: kind) } ?? ""
-        return "\(start) \(consequence) \(remedy).\(call)\n\(label.uppercased()) (\(kind.rawValue)): \(manual)"
+    /// What went wrong, with the client's name.
+    func observation(about client: ClientReview?) -> String {
+        guard let name = client?.history.name else { return evidence }
+        return evidence.hasPrefix("It ") ? name + evidence.dropFirst(2) : "\(name): \(evidence)"
+    }
+
+    func advice(for client: ClientReview?) -> String {
+        "\(remedy)." + (client?.library.map { " " + $0.call(for: kind) } ?? "")
     }
 
     fileprivate func json(about client: ClientReview?) -> JSON {
@@ -146,7 +211,8 @@ extension Finding {
             "kind": .string(kind.rawValue), "level": .string(label), "evidence": .string(evidence),
             "consequence": .string(consequence), "remedy": .string(remedy), "manual": .string(manual),
             "call": client?.library.map { .string($0.call(for: kind)) } ?? .null,
-            "messages": messages.map { .count($0) } ?? .null,
+            "messages": .count(messages), "queue": .optional(queue),
+            "example": .optional(example?.isEmpty == true ? nil : example),
         ]
     }
 }
@@ -162,7 +228,7 @@ extension ClientHistory {
 
     var summary: String {
         let nodesText =
-            "\(connections.count.counted("connection")) to node\(nodes.count > 1 ? "s" : "") "
+            "\(connections.sum(\.count).counted("connection")) to node\(nodes.count > 1 ? "s" : "") "
             + nodes.map(String.init).listed()
         guard isDecoded else { return nodesText }
         return "\(nodesText); \(total(\.published).withCommas) published, \(total(\.delivered).withCommas) delivered, "

@@ -14,25 +14,21 @@ package struct RunEvidence: Sendable {
     var faults: [FaultRecord] = []
     var outages: [ClientJournal.Outage] = []
     /// Dropped unroutable messages by connection ID. Only channels that were open at a reading are counted.
-    var unroutable: [Int: Int] = [:]
+    var unroutable: [Int: (client: String, count: Int)] = [:]
     /// Dropped unroutable messages of all AMQP 0-9-1 clients. The nodes include unroutable dead letters.
     var unroutableTotal = 0
     /// By fault: the slowest failover of a queue in seconds, or 0 if there was none.
     var failovers: [Int: Double] = [:]
     var messages = MessageSummary()
-    /// The queues at the end; nil if no node answered.
-    var queues: [FinalQueue]?
+    var queues: [QueueName: QueueReading] = [:]
+    /// Whether a node has listed the queues at the end.
+    var areQueuesCounted = false
+    /// The protocols that clients used, and whose messages the relay does not follow.
+    var unobservedProtocols: [String] = []
     var crashedNodes: [Int] = []
     /// What could not be observed.
     var gaps: Set<String> = []
     var earlyEndReason: String?
-}
-
-struct FinalQueue: Sendable {
-    let vhost: String
-    let name: String
-    /// Ready and unacknowledged messages; nil for a stream, and for a queue without a leader.
-    let left: Int?
 }
 
 /// Collects the evidence of a run from the client relay and from the nodes' own counters.
@@ -45,6 +41,8 @@ package actor RunWatch {
 
     /// The maximum number of queues whose failovers are read.
     private static let queueLimit = 30
+    /// Beyond this many queues, those that are gone are forgotten.
+    private static let readingLimit = 40_000
     private static let unroutableSeries = "rabbitmq_global_messages_unroutable_dropped_total{protocol=\"amqp091\"} "
 
     nonisolated let began = ClientJournal.now
@@ -63,7 +61,18 @@ package actor RunWatch {
 
     /// Polls the nodes' counters until the task is cancelled.
     package func run() async {
+        async let _ = watchQueues()
         while (try? await pause(seconds: 0.5)) != nil { await readCounters() }
+    }
+
+    /// Reads the queues about once a second, and less often if there are so many that this would load the nodes.
+    private func watchQueues() async {
+        var seconds = 0.0
+        while (try? await pause(seconds: min(max(1, 5 * seconds), 30))) != nil {
+            let start = ClientJournal.now
+            _ = await readQueues(timeout: 1 + Int(2 * seconds))
+            seconds = ClientJournal.now - start > 0.2 && evidence.queues.count > 100 ? ClientJournal.now - start : 0
+        }
     }
 
     /// Snapshots the connection journal, ends all faults, and reads the nodes' final counts.
@@ -74,13 +83,13 @@ package actor RunWatch {
         _ = newCrashes()
         // Heal first, because a paused or partitioned node cannot be queried.
         _ = try? Healing(cluster).endFaults(isQuiet: true)
-        await readCounters()
         await readFailovers()
-        // Read the queues first, so that every message that has left one is in the relay's counts.
-        evidence.queues = await readQueues()
-        do { evidence.messages = try ClientRelayControl(cluster).messages() ?? MessageSummary() } catch {
-            recordEarlyEnd(error)
-        }
+        do {
+            try ClientRelayControl(cluster).freeze()
+            await countQueues()
+            await readCounters()
+            evidence.messages = try ClientRelayControl(cluster).messages(at: ended) ?? MessageSummary()
+        } catch { recordEarlyEnd(error) }
         var result = evidence
         result.ended = ended
         result.connections = (final.closed + final.open).map(withIdentity).sorted { $0.opened < $1.opened }
@@ -93,6 +102,8 @@ package actor RunWatch {
             return crash
         }.sorted { $0.began < $1.began }
         result.outages = final.outages
+        let unobserved = result.connections.filter { !$0.activity.isDecoded }
+        result.unobservedProtocols = Set(unobserved.map { $0.listener == "AMQP" ? "AMQP 1.0" : $0.listener }).sorted()
         result.unroutableTotal = unroutable.values.sum(\.self)
         return result
     }
@@ -161,8 +172,10 @@ package actor RunWatch {
     func readCounters() async {
         guard let open = try? openConnections() else { return }
         let recent = open + closed(since: ClientJournal.now - 10)
-        for (number, connections) in Dictionary(grouping: recent, by: \.node) {
-            let node = cluster.node(number)
+        // A node without clients may still drop dead letters.
+        let hasMessages = recent.contains { $0.activity.published + $0.activity.delivered > 0 }
+        for node in cluster.members {
+            let connections = recent.filter { $0.node == node.number }
             guard node.state == .running, let process = node.processID else { continue }
             let ids = Dictionary(connections.map { (Int64($0.peerPort), $0.id) }) { first, _ in first }
             let client = node.client(timeout: 2)
@@ -184,13 +197,15 @@ package actor RunWatch {
                         library: item["protocol"]?.string.map { "\($0) client" },
                         heartbeat: item["timeout"]?.integer.map(Int.init))
                 }
-                guard connections.contains(where: { !$0.activity.uncheckedExchanges.isEmpty }),
-                    let total = Self.unroutableCount(in: try await client.metrics()), total > unroutable[process] ?? 0
+                guard hasMessages, let total = Self.unroutableCount(in: try await client.metrics()),
+                    total > unroutable[process] ?? 0
                 else { continue }
                 unroutable[process] = total
+                let names = Dictionary(connections.map { ($0.id, $0.name) }) { $1 }
                 for (id, channels) in Dictionary(grouping: try await fetchRelayedItems("channels"), by: \.id) {
                     let dropped = channels.sum { Int($0.item["message_stats"]?["drop_unroutable"]?.integer ?? 0) }
-                    evidence.unroutable[id] = max(dropped, evidence.unroutable[id] ?? 0)
+                    guard dropped > evidence.unroutable[id]?.count ?? 0 else { continue }
+                    evidence.unroutable[id] = (names[id] ?? "", dropped)
                 }
             } catch {
                 // Ignore other errors: the faults cause them, and the next reading catches up.
@@ -200,21 +215,42 @@ package actor RunWatch {
         }
     }
 
-    private func readQueues() async -> [FinalQueue]? {
-        for node in cluster.members where node.state == .running {
-            guard
-                let list = try? await node.client(timeout: 5).get(
-                    ["queues"], query: "columns=name,vhost,type,state,messages"
-                ).array
+    /// - Returns: whether a node has answered.
+    private func readQueues(timeout: Int) async -> Bool {
+        let faulty = Set(journal.faults.suffix(3).filter { $0.ended == nil }.flatMap(\.nodes))
+        let nodes = cluster.members.filter { $0.state == .running }
+        for node in nodes.filter({ !faulty.contains($0.number) }) + nodes.filter({ faulty.contains($0.number) }) {
+            let client = node.client(timeout: timeout)
+            guard let list = try? await client.get(["queues"], query: "columns=" + QueueReading.columns).array,
+                !Task.isCancelled
             else { continue }
-            return list.map { queue in
-                let isCounted = queue["type"] != "stream" && !["minority", "down"].contains(queue["state"]?.string)
-                return FinalQueue(
-                    vhost: queue["vhost"]?.string ?? "/", name: queue["name"]?.string ?? "",
-                    left: isCounted ? queue["messages"]?.integer.map(Int.init) : nil)
+            var readings = evidence.queues.count < Self.readingLimit ? evidence.queues.mapValues(\.gone) : [:]
+            for queue in list {
+                let name = QueueName(vhost: queue["vhost"]?.string ?? "/", name: queue["name"]?.string ?? "")
+                var reading = evidence.queues[name] ?? QueueReading()
+                reading.update(from: queue)
+                // The relay counts all server-named queues as one.
+                if !name.name.hasPrefix("amq.gen-") { readings[name] = reading }
             }
+            evidence.queues = readings
+            return true
         }
-        return nil
+        return false
+    }
+
+    /// Reads the queues until the last commands of the clients have taken effect, and every queue has a leader.
+    private func countQueues() async {
+        let deadline = ClientJournal.now + 3
+        var previous: [QueueName: QueueReading.Contents?]?
+        while await readQueues(timeout: 10) {
+            evidence.areQueuesCounted = true
+            let contents = evidence.queues.filter { $1.exists && !$1.isStream && !$1.isTemporary }.mapValues(\.contents)
+            let isSettled = contents == previous && !contents.values.contains(nil)
+            guard !isSettled, ClientJournal.now < deadline, (try? await pause(seconds: 0.1)) != nil else { return }
+            previous = contents
+        }
+        evidence.areQueuesCounted = false
+        for name in evidence.queues.keys { evidence.queues[name]?.contents = nil }
     }
 
     private static func unroutableCount(in metrics: String) -> Int? {

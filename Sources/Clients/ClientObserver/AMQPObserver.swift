@@ -5,9 +5,6 @@ package struct AMQPObserver {
     private struct Consumer {
         /// A key of `ClientActivity.subscriptions`.
         let queue: String
-        let name: String
-        /// The queue's index in the ledger.
-        let index: Int?
         let isAutoAck: Bool
     }
 
@@ -16,12 +13,9 @@ package struct AMQPObserver {
         var isTransactional = false
         var hasPrefetch = false
         var unconfirmed = UnsettledTags<Void>()
-        /// The value is the queue's index in the ledger, or -1.
-        var unacknowledged = UnsettledTags<Int32>()
-        var messages = ChannelMessages()
-        var hasSettled = false
-        /// Keys of `ClientActivity.subscriptions`.
-        var queuesWithUnacked: Set<String> = []
+        var unacknowledged = UnsettledTags<Void>()
+        /// Nil without a ledger.
+        var messages: ChannelMessages?
         var consumers: [String: Consumer] = [:]
         var pendingConsumers: [Consumer] = []
         var lastGet: Consumer?
@@ -30,7 +24,6 @@ package struct AMQPObserver {
     }
 
     private static let queueLimit = 10_000
-    private static let directReplyQueue = "amq.rabbitmq.reply-to"
 
     var activity = ClientActivity()
     package private(set) var supportsBlockedNotifications = false
@@ -38,6 +31,8 @@ package struct AMQPObserver {
     package private(set) var isClosedByNode = false
     /// A larger frame is passed on at once, so that the node can refuse it.
     private(set) var frameLimit: UInt32 = 128 << 10
+    /// Whether a fault affects the connection, and so explains what the client leaves undone.
+    var isDisturbed = false
     /// Whether the client has sent `connection.close`, or waits for the reply to a channel close or a consumer cancel.
     package var isClosing: Bool { hasSentClose || isShuttingDown }
 
@@ -48,7 +43,6 @@ package struct AMQPObserver {
     private var hasSentClose = false
     private var isShuttingDown = false
     private var hasAskedForConfirm = false
-    private var client = 0
 
     init(ledger: MessageLedger?, connection: Int) {
         self.ledger = ledger
@@ -58,6 +52,7 @@ package struct AMQPObserver {
     private mutating func channel(_ number: UInt16) -> Channel {
         if let known = channels[number] { return known }
         let channel = Channel()
+        if number != 0 { channel.messages = ledger.map { ChannelMessages($0, activity, connection: connection) } }
         channels[number] = channel
         return channel
     }
@@ -74,6 +69,7 @@ package struct AMQPObserver {
 
     mutating func clientSent(_ method: Method, on number: UInt16, isLost: Bool, at now: Double) {
         let channel = channel(number)
+        channel.messages?.clientSent(method, isLost: isLost, isByFault: isDisturbed, at: now)
         switch method {
         case .connectionOpen(let open): activity.virtualHost = open.virtualHost
         case .connectionStartOk(let start): identify(start.clientProperties)
@@ -82,14 +78,11 @@ package struct AMQPObserver {
             frameLimit = min(tune.frameMax == 0 ? .max : tune.frameMax, 16 << 20)
         case .connectionClose: hasSentClose = !isClosedByNode
         case .channelClose:
-            // The node drops a transaction that the client leaves open.
-            if let ledger, channel.isTransactional { channel.messages.rollBack(to: ledger) }
-            release(channel, at: now)
+            release(channel)
             isShuttingDown = true
         case .channelCloseOk: remove(number, at: now)
-        case .txCommit: channel.messages.beginCommit()
-        case .txRollback: if let ledger { channel.messages.rollBack(to: ledger) }
-        case .exchangeDeclare(let declare): if Self.isCeleryBroadcast(declare.exchange) { activity.isCelery = true }
+        case .exchangeDeclare(let declare):
+            if LedgerBook.isCeleryBroadcast(declare.exchange) { activity.isCelery = true }
         case .confirmSelect: channel.confirms = true
         case .txSelect: channel.isTransactional = true
         case .basicQos(let qos):
@@ -108,35 +101,30 @@ package struct AMQPObserver {
             unsubscribe(channel.consumers[cancel.consumerTag])
             channel.consumers[cancel.consumerTag] = nil
             isShuttingDown = !cancel.noWait
-        case .basicGet(let get): channel.lastGet = consumer(of: get.queue, on: channel, isAutoAck: get.noAck)
-        case .basicAck(let ack): settle(ack.deliveryTag, multiple: ack.multiple, removes: true, on: channel, isLost)
-        case .basicNack(let nack):
-            settle(nack.deliveryTag, multiple: nack.multiple, removes: !nack.requeue, on: channel, isLost)
-        case .basicReject(let reject):
-            settle(reject.deliveryTag, multiple: false, removes: !reject.requeue, on: channel, isLost)
-        case .basicRecover: settle(0, multiple: true, removes: false, on: channel, false)
+        case .basicGet(let get):
+            channel.lastGet = consumer(of: get.queue, on: channel, isAutoAck: get.noAck)
+            if let consumer = channel.lastGet { updateSubscription(of: consumer) { _ in } }
+        case _ where isLost: break
+        case .basicAck(let ack): settle(ack.deliveryTag, multiple: ack.multiple, on: channel)
+        case .basicNack(let nack): settle(nack.deliveryTag, multiple: nack.multiple, on: channel)
+        case .basicReject(let reject): settle(reject.deliveryTag, multiple: false, on: channel)
+        case .basicRecover: settle(0, multiple: true, on: channel)
         default: break
         }
     }
 
     mutating func nodeSent(_ method: Method, on number: UInt16, isLost: Bool, at now: Double) {
         let channel = channel(number)
-        if let ledger { reportToLedger(method, on: channel, in: ledger, at: now) }
+        channel.messages?.nodeSent(method, isByFault: isDisturbed, at: now)
         func deliver(_ tag: UInt64, to consumer: Consumer?, isRedelivered: Bool) {
             let isAtRisk = consumer?.isAutoAck == true && consumer?.queue != ClientActivity.temporaryQueues
-            guard !isLost else {
-                activity.lostDeliveries += isAtRisk ? 1 : 0
-                return
-            }
+            guard !isLost else { return }
             activity.delivered += 1
             activity.redelivered += isRedelivered ? 1 : 0
             activity.autoAcknowledged += isAtRisk ? 1 : 0
             recordMessageTime(at: now)
             guard let consumer, !consumer.isAutoAck else { return }
-            if channel.unacknowledged.count == 0 || !channel.hasSettled {
-                recordUnackedDelivery(by: consumer, on: channel, at: now)
-            }
-            channel.unacknowledged.insert(Int32(consumer.index ?? -1), at: tag)
+            channel.unacknowledged.insert((), at: tag)
             activity.unacknowledged += 1
             activity.mostUnacknowledged = max(activity.mostUnacknowledged, activity.unacknowledged)
         }
@@ -152,14 +140,19 @@ package struct AMQPObserver {
         case .basicGetOk(let getOk): deliver(getOk.deliveryTag, to: channel.lastGet, isRedelivered: getOk.redelivered)
         case _ where isLost: break
         case .connectionOpenOk: activity.opened = now
-        case .connectionClose: isClosedByNode = !hasSentClose
+        case .connectionClose(let close):
+            isClosedByNode = !hasSentClose
+            // While a library recovers a connection, it may use a channel before it has opened it again.
+            guard (501...540).contains(close.replyCode), close.replyCode != 506, now > (activity.opened ?? now) + 1
+            else { break }
+            channels.values.lazy.compactMap(\.messages).first?.noteError(close.replyText, at: now)
         case .basicAck(let ack): confirm(ack.deliveryTag, multiple: ack.multiple)
         case .basicNack(let nack): confirm(nack.deliveryTag, multiple: nack.multiple)
         case .txCommitOk: recordMessageTime(at: now)
         case .basicConsumeOk(let ok) where !channel.pendingConsumers.isEmpty:
             channel.consumers[ok.consumerTag] = channel.pendingConsumers.removeFirst()
         case .basicCancel(let cancel): unsubscribe(channel.consumers.removeValue(forKey: cancel.consumerTag))
-        case .channelClose: release(channel, at: now)
+        case .channelClose: release(channel)
         case .queueDeclareOk(let ok): channel.lastDeclared = ok.queue
         case .basicCancelOk: isShuttingDown = false
         case .channelCloseOk:
@@ -169,34 +162,14 @@ package struct AMQPObserver {
         }
     }
 
-    private func reportToLedger(_ method: Method, on channel: Channel, in ledger: MessageLedger, at now: Double) {
-        func deliver(to consumer: Consumer?, exchange: String, key: String) {
-            let route = ledger.route(in: activity.virtualHost, exchange: exchange, key: key)
-            channel.messages.beginDelivery(by: route)
-            guard let queue = consumer?.index else { return }
-            ledger.delivered(from: queue, by: route)
-            if consumer?.isAutoAck == true { ledger.acknowledged(in: queue) }
+    mutating func content(
+        _ frame: Frame, _ payload: UnsafeRawBufferPointer, isFromClient: Bool, isLost: Bool, at now: Double
+    ) {
+        guard let channel = channels[frame.channel], channel.messages != nil else { return }
+        guard isFromClient else {
+            return channel.messages?.nodeSent(frame.type, payload, isLost: isLost, at: now) ?? ()
         }
-        switch method {
-        case .basicDeliver(let arguments):
-            deliver(
-                to: channel.consumers[arguments.consumerTag], exchange: arguments.exchange, key: arguments.routingKey)
-        case .basicGetOk(let getOk): deliver(to: channel.lastGet, exchange: getOk.exchange, key: getOk.routingKey)
-        case .basicAck(let ack): channel.messages.confirm(ack.deliveryTag, multiple: ack.multiple, to: ledger)
-        case .basicNack(let nack):
-            channel.messages.refuse(nack.deliveryTag, multiple: nack.multiple, to: ledger, at: now)
-        case .basicReturn(let arguments):
-            ledger.route(in: activity.virtualHost, exchange: arguments.exchange, key: arguments.routingKey).map(
-                ledger.returned)
-        case .txCommitOk: channel.messages.endCommit(to: ledger)
-        default: break
-        }
-    }
-
-    mutating func content(_ frame: Frame, _ payload: UnsafeRawBufferPointer, isFromClient: Bool, isLost: Bool) {
-        guard let ledger, let channel = channels[frame.channel] else { return }
-        guard isFromClient else { return channel.messages.nodeSent(frame.type, payload, to: ledger) }
-        channel.messages.clientSent(frame.type, payload, isLost: isLost, to: ledger)
+        channel.messages?.clientSent(frame.type, payload, isLost: isLost, at: now)
         guard frame.type == .header, activity.published == 1, let header = try? ContentHeader(payload: payload),
             let headers = (try? BasicProperties(decoding: header.properties))?.headers
         else { return }
@@ -207,69 +180,41 @@ package struct AMQPObserver {
     ///
     /// - Parameter wasKilledOnPurpose: the client was killed on purpose, so it could not resend.
     mutating func end(wasKilledOnPurpose: Bool, at now: Double) {
-        for (number, channel) in channels {
-            if let ledger, wasKilledOnPurpose { channel.messages.rollBack(to: ledger) }
-            remove(number, at: now)
+        for channel in channels.values {
+            channel.messages?.close(
+                isByFault: isDisturbed, isOrderly: hasSentClose, wasKilledOnPurpose: wasKilledOnPurpose, at: now)
         }
-    }
-
-    private static func isCeleryBroadcast(_ exchange: String) -> Bool {
-        exchange == "celeryev" || exchange.hasSuffix(".pidbox")
-    }
-
-    private mutating func recordUnackedDelivery(by consumer: Consumer, on channel: Channel, at now: Double) {
-        if let subscription = activity.subscriptions[consumer.queue], subscription.heldSince == nil {
-            activity.subscriptions[consumer.queue]?.heldSince = now
-            channel.queuesWithUnacked.insert(consumer.queue)
-        }
-        if temporaryQueues.contains(consumer.name) && activity.temporaryWorkQueues.count < 16 {
-            activity.temporaryWorkQueues.insert(consumer.name)
-        }
+        channels = [:]
     }
 
     private mutating func identify(_ properties: FieldTable) {
         func text(_ key: String) -> String? {
             properties[key]?.text.flatMap { $0.isEmpty ? nil : String($0.prefix(200)) }
         }
-        activity.name = text("connection_name")
+        activity.name = text("connection_name").flatMap { ledger?.book.admits(client: $0) == false ? nil : $0 }
         // RabbitMQ's own libraries differ only in their platforms.
         let platform = text("product") == "RabbitMQ" ? text("platform") : nil
         activity.library = platform.map { "RabbitMQ \($0) client" } ?? text("product")
-        client = (activity.name ?? activity.library).hashValue
+        // amqp091-go sends no product once the application sets a property, such as the connection's name.
+        let capabilities = Set(properties["capabilities"]?.table?.fields.map(\.name) ?? [])
+        if activity.library == nil
+            && capabilities == ["connection.blocked", "consumer_cancel_notify", "basic.nack", "publisher_confirms"]
+        {
+            activity.library = "amqp091-go"
+        }
         supportsBlockedNotifications = properties["capabilities"]?.table?["connection.blocked"]?.boolean == true
     }
 
     private func consumer(of name: String, on channel: Channel, isAutoAck: Bool) -> Consumer {
         let queue = name.isEmpty ? channel.lastDeclared : name
         let isTemporary =
-            queue.hasPrefix("amq.gen-") || queue == Self.directReplyQueue || temporaryQueues.contains(queue)
-        return Consumer(
-            queue: isTemporary ? ClientActivity.temporaryQueues : queue, name: queue,
-            index: ledger?.queue(in: activity.virtualHost, name: queue), isAutoAck: isAutoAck)
+            queue.hasPrefix("amq.gen-") || queue == LedgerBook.directReplyQueue || temporaryQueues.contains(queue)
+        return Consumer(queue: isTemporary ? ClientActivity.temporaryQueues : queue, isAutoAck: isAutoAck)
     }
 
     private mutating func published(_ publish: BasicPublish, on channel: Channel, isLost: Bool, at now: Double) {
         activity.published += 1
         activity.lastPublish = now
-        let isBroadcast = Self.isCeleryBroadcast(publish.exchange)
-        let isReply = publish.routingKey.hasPrefix(Self.directReplyQueue)
-        let route =
-            isBroadcast || isReply
-            ? nil : ledger?.route(in: activity.virtualHost, exchange: publish.exchange, key: publish.routingKey)
-        // aio-pika gives each attempt a new ID.
-        let applicationChoosesIDs = activity.library != "aiormq"
-        channel.messages.beginPublish(
-            route.map {
-                .init(
-                    connection: connection, client: client, route: $0, applicationChoosesIDs: applicationChoosesIDs,
-                    isDiscarded: isLost)
-            },
-            expectsAnswer: channel.confirms || channel.isTransactional)
-        if isBroadcast {
-            activity.broadcasts += 1
-        } else if !publish.mandatory && activity.uncheckedExchanges.count < 16 {
-            activity.uncheckedExchanges.insert(publish.exchange)
-        }
         if channel.confirms {
             channel.unconfirmed.insert((), at: channel.unconfirmed.highest + 1)
             activity.unconfirmed += 1
@@ -278,55 +223,52 @@ package struct AMQPObserver {
             hasAskedForConfirm = true
             return
         }
-        guard !isReply else { return }
+        let route = ledger?.book.route(in: activity.virtualHost, exchange: publish.exchange, key: publish.routingKey)
+        guard route.flatMap({ ledger?.book.purpose(of: $0) }) != .reply else { return }
         activity.publishedWithoutConfirms += 1
         if isLost { activity.lostPublishes += 1 } else { recordMessageTime(at: now) }
     }
 
     private mutating func handleConsume(_ consume: BasicConsume, on channel: Channel, at now: Double) {
         let consumer = consumer(of: consume.queue, on: channel, isAutoAck: consume.noAck)
-        channel.hasSettled = false
         if consume.noWait {
             channel.consumers[consume.consumerTag] = consumer
         } else {
             channel.pendingConsumers.append(consumer)
         }
-        let known = activity.subscriptions[consumer.queue]
-        guard known != nil || activity.subscriptions.count < Self.queueLimit else { return }
-        var subscription = known ?? ClientActivity.Subscription()
-        subscription.lastStarted = now
-        subscription.active += 1
-        if consume.noAck {
-            subscription.isAutoAck = true
-        } else if !channel.hasPrefetch {
-            subscription.lacksPrefetch = true
+        updateSubscription(of: consumer) { subscription in
+            subscription.lastStarted = now
+            subscription.active += 1
+            if consume.noAck {
+                subscription.isAutoAck = true
+            } else if !channel.hasPrefetch {
+                subscription.lacksPrefetch = true
+            }
         }
-        activity.subscriptions[consumer.queue] = subscription
+    }
+
+    private mutating func updateSubscription(
+        of consumer: Consumer, _ change: (inout ClientActivity.Subscription) -> Void
+    ) {
+        guard activity.subscriptions[consumer.queue] != nil || activity.subscriptions.count < Self.queueLimit else {
+            return
+        }
+        change(&activity.subscriptions[consumer.queue, default: ClientActivity.Subscription()])
     }
 
     private mutating func unsubscribe(_ consumer: Consumer?) {
         if let consumer { activity.subscriptions[consumer.queue]?.active -= 1 }
     }
 
-    private mutating func settle(_ tag: UInt64, multiple: Bool, removes: Bool, on channel: Channel, _ isLost: Bool) {
-        if !channel.hasSettled {
-            channel.hasSettled = true
-            for consumer in channel.consumers.values { activity.subscriptions[consumer.queue]?.hasSettled = true }
-        }
-        guard !isLost else { return }
-        channel.unacknowledged.settle(tag, multiple: multiple) { queue in
+    private mutating func settle(_ tag: UInt64, multiple: Bool, on channel: Channel) {
+        channel.unacknowledged.settle(tag, multiple: multiple) {
             activity.unacknowledged -= 1
             activity.acknowledged += 1
-            if removes && queue >= 0 { ledger?.acknowledged(in: Int(queue)) }
         }
     }
 
     /// Ends a closing channel's consumers and open counts. The ledger still gets any confirms that follow.
-    private mutating func release(_ channel: Channel, at now: Double) {
-        while let queue = channel.queuesWithUnacked.popFirst() {
-            let since = activity.subscriptions[queue]?.heldSince.take() ?? now
-            activity.subscriptions[queue]?.heldEarlier += now - since
-        }
+    private mutating func release(_ channel: Channel) {
         for consumer in channel.consumers.values + channel.pendingConsumers { unsubscribe(consumer) }
         activity.unconfirmed -= channel.unconfirmed.count
         activity.unacknowledged -= channel.unacknowledged.count
@@ -335,8 +277,7 @@ package struct AMQPObserver {
     }
 
     private mutating func remove(_ number: UInt16, at now: Double) {
-        guard let channel = channels.removeValue(forKey: number), let ledger else { return }
-        channel.messages.close(to: ledger, at: now)
+        channels.removeValue(forKey: number)?.messages?.close(isByFault: isDisturbed, isOrderly: true, at: now)
     }
 
     private mutating func recordMessageTime(at now: Double) {

@@ -4,7 +4,7 @@ struct BodyTerms {
     struct Term: Hashable {
         enum Kind: Int { case number, random, word }
 
-        private let bits: Int
+        let bits: Int
 
         init(_ text: some Sequence<UInt8>, _ kind: Kind, route: Int) {
             bits = text.reduce(route &* 0x9E37_79B9 &+ 1) { ($0 ^ Int($1)) &* 0x100_0000_01B3 } << 2 | kind.rawValue

@@ -5,12 +5,6 @@ package struct ClientActivity: Codable, Equatable, Sendable {
         package var active = 0
         package var isAutoAck = false
         package var lacksPrefetch = false
-        /// The time of the first delivery that needed an acknowledgement, on a channel that is still open.
-        package var heldSince: Double?
-        /// The seconds from `heldSince` until the close, summed over the closed channels.
-        package var heldEarlier = 0.0
-        /// Whether the client has tried to acknowledge or reject anything on the consumer's channel.
-        package var hasSettled = false
     }
 
     /// The key of all exclusive, auto-delete and server-named queues, whose names may change with each connection.
@@ -31,17 +25,11 @@ package struct ClientActivity: Codable, Equatable, Sendable {
 
     package var isCelery = false
     package var virtualHost = "/"
-    /// Client-named exclusive and auto-delete queues from which the client consumed with manual acks.
-    package var temporaryWorkQueues: Set<String> = []
 
     package var published = 0
     package var lastPublish: Double?
-    /// Celery's events and commands, which are meant to be dropped if nobody listens.
-    package var broadcasts = 0
-    /// Publishes with neither confirms nor a transaction. Direct replies do not count, because they are never stored.
+    /// Publishes with neither confirms nor a transaction. Replies to temporary queues do not count.
     package var publishedWithoutConfirms = 0
-    /// The first few exchanges to which the client published without `mandatory`.
-    package var uncheckedExchanges: Set<String> = []
     package var delivered = 0
     package var redelivered = 0
     /// Automatically acknowledged deliveries from queues that are not temporary.
@@ -50,9 +38,25 @@ package struct ClientActivity: Codable, Equatable, Sendable {
     package var unconfirmed = 0
     package var unacknowledged = 0
     package var mostUnacknowledged = 0
-    /// Publishes without confirms, and auto-ack deliveries, that a fault has dropped.
+    /// Publishes without confirms that a fault has dropped.
     package var lostPublishes = 0
-    package var lostDeliveries = 0
+    /// For how many seconds the client had sent nothing when it lost the connection, if that was too long for its
+    /// heartbeat and it held deliveries.
+    package var silence: Double?
 
     package init() {}
+
+    /// Adds the activity of a later connection of the same client.
+    package mutating func add(_ later: ClientActivity) {
+        for count in [
+            \Self.published, \.publishedWithoutConfirms, \.delivered, \.redelivered, \.autoAcknowledged, \.acknowledged,
+        ] {
+            self[keyPath: count] += later[keyPath: count]
+        }
+        subscriptions.merge(later.subscriptions) { $1 }
+        firstMessage = firstMessage ?? later.firstMessage
+        lastMessage = later.lastMessage ?? lastMessage
+        lastPublish = later.lastPublish ?? lastPublish
+        mostUnacknowledged = max(mostUnacknowledged, later.mostUnacknowledged)
+    }
 }

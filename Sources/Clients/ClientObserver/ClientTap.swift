@@ -26,6 +26,12 @@ package struct ClientTap {
 
     package var activity: ClientActivity { observer.activity }
 
+    /// Whether a fault affects the connection, and so explains what the client leaves undone.
+    package var isDisturbed: Bool {
+        get { observer.isDisturbed }
+        set { observer.isDisturbed = newValue }
+    }
+
     /// - Returns: the bytes to pass on.
     package mutating func read(_ bytes: ArraySlice<UInt8>, from sender: Sender, at now: Double) -> [UInt8] {
         var input: [UInt8] = []
@@ -101,7 +107,7 @@ package struct ClientTap {
                 }
             } else if frame.type != .heartbeat {
                 let payload = UnsafeRawBufferPointer(rebasing: buffer[frame.payload])
-                observer.content(frame, payload, isFromClient: sender == .client, isLost: isLost(sender))
+                observer.content(frame, payload, isFromClient: sender == .client, isLost: isLost(sender), at: now)
             }
             offset = end
             return true

@@ -29,7 +29,7 @@ JOBS_BY_SOURCE = {
         "*-local_* *-faults *_faults *-script_environments *-manual_tutorial",
     "Sources/Clients/FaultProbes/* Sources/Clients/Bench/* Sources/Programs/warren/Measuring/*":
         "*-failover *-measure* *-storm *-reports *-interruptions *_probes *-mqtt_tools *-verdicts",
-    "Sources/Clients/ChaosRun/*": "*-chaos_run *-review",
+    "Sources/Clients/ChaosRun/* Sources/Clients/ClientObserver/*": "*-chaos_run *review *-account *-advice",
     "Sources/Clients/Migration/*": "*-migration*",
     "Sources/Clients/AMQPClient/*": "*-swift_client",
     "Sources/Clients/ManagementClient/* Sources/Programs/warren/Administration/*":

@@ -3,56 +3,16 @@ import ClientObserver
 import Primitives
 import Testing
 
-/// A connection that publishes with confirms to the queue `q`, or consumes from it.
-private struct Client {
-    private var tap: ClientTap
-    private var published: UInt64 = 0
-
-    init(_ number: Int, _ ledger: MessageLedger) {
-        tap = ClientTap(ledger: ledger, connection: number)
-        _ = tap.read(ProtocolHeader.octets[...], from: .client, at: 0)
-        send(ConfirmSelect(), from: .client)
-    }
-
-    mutating func send(
-        _ method: some MethodPayload, from sender: ClientTap.Sender, body: String? = nil, id: String? = nil
-    ) {
-        var writer = ByteWriter()
-        method.encodeFrame(channel: 1, into: &writer)
-        var bytes = writer.withUnsafeBytes { Array($0) }
-        func frame(_ type: UInt8, _ payload: [UInt8]) {
-            bytes += [type, 0, 1, 0, 0, 0, UInt8(payload.count)] + payload + [0xCE]
-        }
-        if let body {
-            let properties: [UInt8] = id.map { [0, 0x80, UInt8($0.utf8.count)] + $0.utf8 } ?? [0, 0]
-            frame(2, [0, 60, 0, 0, 0, 0, 0, 0, 0, 0, 0, UInt8(body.utf8.count)] + properties)
-            frame(3, Array(body.utf8))
-        }
-        _ = tap.read(bytes[...], from: sender, at: 1)
-    }
-
-    /// - Parameter answer: nil if the node sends neither a confirm nor a refusal.
-    mutating func publish(_ body: String, id: String? = nil, answer: Bool? = true) {
-        send(BasicPublish(exchange: "", routingKey: "q"), from: .client, body: body, id: id)
-        published += 1
-        if answer == true { send(BasicAck(deliveryTag: published), from: .node) }
-        if answer == false { send(BasicNack(deliveryTag: published), from: .node) }
-    }
-
-    mutating func loseNextPublishes() { tap.droppedSender = .client }
-    mutating func end(wasKilledOnPurpose: Bool = false) { tap.end(wasKilledOnPurpose: wasKilledOnPurpose, at: 2) }
-}
-
 struct MessageLedgerTests {
     private let ledger = MessageLedger()
 
     private var missing: [MessageSummary.Missing.Reason: Int] {
-        Dictionary(ledger.summary().missing.map { ($0.reason, $0.count) }, uniquingKeysWith: +)
+        Dictionary(ledger.summary(at: 100).missing.map { ($0.reason, $0.count) }, uniquingKeysWith: +)
     }
 
     /// Confirms messages 0 to 9, and loses 10 and 11 before they reach the node.
     private func loseTwo(body: (Int) -> String, id: (Int) -> String? = { _ in nil }) {
-        var client = Client(1, ledger)
+        var client = ObservedClient(1, ledger)
         for number in 0..<10 { client.publish(body(number), id: id(number)) }
         client.loseNextPublishes()
         for number in 10..<12 { client.publish(body(number), id: id(number), answer: nil) }
@@ -60,18 +20,18 @@ struct MessageLedgerTests {
     }
 
     private func resume(from first: Int, body: (Int) -> String, id: (Int) -> String? = { _ in nil }) {
-        var client = Client(2, ledger)
+        var client = ObservedClient(2, ledger)
         for number in first..<20 { client.publish(body(number), id: id(number)) }
     }
 
     @Test(arguments: [(10, 0), (11, 1), (12, 2)]) func onlyMessagesThatAreNotResentAreLost(resumed: Int, lost: Int) {
         loseTwo { "order \($0)" }
         resume(from: 12) { "order \($0)" }
-        var lateClient = Client(3, ledger)
+        var lateClient = ObservedClient(3, ledger)
         for number in resumed..<12 { lateClient.publish("order \(number)") }
         #expect(missing == (lost > 0 ? [.unstored: lost] : [:]))
-        let queue = ledger.summary().queues[0]
-        #expect(queue.published == 22 - lost && queue.stored == 20 - lost)
+        let route = ledger.summary(at: 100).routes[0]
+        #expect(route.published == 22 - lost && route.confirmed == 20 - lost)
     }
 
     @Test(arguments: [10, 12]) func identicalBodiesAreUnrecognizable(resumed: Int) {
@@ -121,13 +81,13 @@ struct MessageLedgerTests {
 
     @Test func aMessageThatGoesToAnotherQueueIsNotLost() {
         loseTwo { "order \($0)" }
-        var client = Client(2, ledger)
+        var client = ObservedClient(2, ledger)
         client.send(BasicPublish(exchange: "", routingKey: "spill"), from: .client, body: "order 10")
         #expect(missing == [.unrecognizable: 1, .unstored: 1])
     }
 
     @Test func resendBeforeTheOldConnectionEndsIsRecognized() {
-        var silent = Client(1, ledger)
+        var silent = ObservedClient(1, ledger)
         silent.publish("order 10", answer: nil)
         resume(from: 10) { "order \($0)" }
         silent.end()
@@ -135,10 +95,11 @@ struct MessageLedgerTests {
     }
 
     @Test(arguments: [false, true]) func aDeliveryProvesThatAnUnconfirmedMessageWasStored(isDelivered: Bool) {
-        var (publisher, consumer) = (Client(1, ledger), Client(2, ledger))
+        var (publisher, consumer) = (ObservedClient(1, ledger), ObservedClient(2, ledger))
         publisher.publish("order 1", answer: nil)
         publisher.end()
         if isDelivered {
+            consumer.send(BasicGet(queue: "q"))
             let got = BasicGetOk(deliveryTag: 1, redelivered: false, exchange: "", routingKey: "q", messageCount: 0)
             consumer.send(got, from: .node, body: "order 1")
         }
@@ -146,23 +107,52 @@ struct MessageLedgerTests {
     }
 
     @Test func aRefusedMessageIsNotStored() {
-        var client = Client(1, ledger)
+        var client = ObservedClient(1, ledger)
         client.publish("order 1", answer: false)
         #expect(missing == [.refused: 1])
     }
 
+    @Test(arguments: [false, true]) func aReturnedMessageIsMissingUntilItIsSentAgain(resends: Bool) {
+        var client = ObservedClient(1, ledger)
+        client.publish("order 1", answer: nil)
+        client.send(
+            BasicReturn(replyCode: 312, replyText: "", exchange: "", routingKey: "q"), from: .node, body: "order 1")
+        client.send(BasicAck(deliveryTag: 1), from: .node)
+        if resends { client.publish("order 1") }
+        #expect(missing == (resends ? [:] : [.returned: 1]))
+        #expect(ledger.summary(at: 100).routes[0].confirmed == (resends ? 1 : 0))
+    }
+
+    @Test func aRefusedMessageWithANewBodyIsNotLost() {
+        var client = ObservedClient(1, ledger)
+        for number in 0..<10 { client.publish("order \(number + 10), try 1") }
+        client.publish("order 77, try 1", answer: false)
+        client.publish("order 77, try 2")
+        #expect(missing == [.unrecognizable: 1])
+    }
+
+    @Test(arguments: [false, true]) func aTransactionThatItsClientLeavesOpenIsMissing(isOrderly: Bool) {
+        var client = ObservedClient(1, ledger)
+        client.send(TxSelect())
+        client.publish("order 1", answer: nil)
+        if isOrderly { client.send(ConnectionClose(replyCode: 200, classID: 0, methodID: 0)) }
+        client.end()
+        #expect(missing == [isOrderly ? .uncommitted : .unstored: 1])
+    }
+
     @Test func aWorkerThatWasKilledOnPurposeLosesNothing() {
-        var client = Client(1, ledger)
+        var client = ObservedClient(1, ledger)
         client.publish("order 1", answer: nil)
         client.end(wasKilledOnPurpose: true)
         #expect(missing.isEmpty)
     }
 
-    @Test func tooManyRoutingKeysMakeTheSummaryIncomplete() {
-        var client = Client(1, ledger)
-        for number in 0...20_000 {
+    @Test func routingKeysBeyondTheLimitShareOneRoute() {
+        var client = ObservedClient(1, ledger)
+        for number in 0..<21_000 {
             client.send(BasicPublish(exchange: "e", routingKey: "\(number)"), from: .client, body: "x")
         }
-        #expect(ledger.summary().isIncomplete)
+        let summary = ledger.summary(at: 100)
+        #expect(!summary.isIncomplete && summary.routes.count == 20_001 && summary.routes.last?.published == 1_000)
     }
 }

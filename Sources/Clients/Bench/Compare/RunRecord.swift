@@ -91,8 +91,9 @@ package struct RunRecord: Sendable {
         let first = runs.first ?? file
         isOk = file["ok"].required.flag == true
         add(file, isNullUnknown: true)
+        let command = file["faults_that_hit"].exists ? "chaos run" : "measure"
         conditions =
-            Self.conditions(of: first, in: file, command: "measure", rate: first["rate"].number) + [
+            Self.conditions(of: first, in: file, command: command, rate: first["rate"].number) + [
                 ("program", file["program"].text), ("addresses", first["addresses"].items.count.withCommas),
                 ("TLS", first["tls"].flag.map { $0 ? "yes" : "no" }), ("--patience", first["patience_ms"].time),
                 ("--min-outage", first["min_outage_ms"].time),

@@ -32,10 +32,12 @@ package struct ReportPage: Sendable {
         body.add("</div>\n")
     }
 
-    package mutating func section(_ heading: String, isOpen: Bool = false) {
+    /// - Parameter id: the target of links. It is inside the section, so that following one unfolds it.
+    package mutating func section(_ heading: String, id: String? = nil, isOpen: Bool = false) {
         if isInSection { body.add("</details>\n") }
         isInSection = true
         body.add("<details class=\"section\"\(isOpen ? " open" : "")><summary><h2>\(heading)</h2></summary>\n")
+        if let id { body.add("<div id=\"\(id)\" class=\"target\"></div>") }
     }
 
     package mutating func subheading(_ text: String) { body.add("<h3>\(text)</h3>\n") }
@@ -45,6 +47,17 @@ package struct ReportPage: Sendable {
     package mutating func code(_ text: String) { body.add("<pre><code>\(text)</code></pre>\n") }
 
     package mutating func warning(_ text: String) { body.add("<p class=\"warning\">\(text)</p>\n") }
+
+    /// Adds a box with a sentence, its details, and links.
+    package mutating func finding(
+        _ text: String, code: String, rows: [(name: String, text: String)], links: [(text: String, target: String)]
+    ) {
+        body.add("<div class=\"finding\"><code>\(code)</code><h3>\(text)</h3><dl>")
+        for row in rows { body.add("<dt>\(row.name)</dt><dd>\(row.text)</dd>") }
+        body.add("</dl><p>")
+        for link in links { body.add("<a href=\"\(link.target)\">\(link.text)</a> ") }
+        body.add("</p></div>\n")
+    }
 
     /// Adds a list, unless it is empty. A long list is cut short.
     package mutating func list(_ items: [String], isWarning: Bool = false) {
@@ -116,6 +129,7 @@ package struct ReportPage: Sendable {
         for row in runInfo.map({ $0 + environment.runInfo }) ?? [] {
             conditions.add("<dt>\(row.name)</dt><dd>\(row.value)</dd>\n")
         }
+        let style = isClean ? "passed" : result.hasPrefix("UNKNOWN") ? "failed unknown" : "failed"
         let page: Markup = """
             <!doctype html>
             <html lang="en"><head><meta charset="utf-8">
@@ -124,7 +138,7 @@ package struct ReportPage: Sendable {
             <title>\(title), \(environment.date)</title>
             <style>\(markup: Palette.style)\(markup: Self.style)</style></head><body>
             <header><h1>\(title)</h1><p>Warren · \(environment.date)</p></header>
-            <p class="result \(isClean ? "passed" : "failed")">\(markup: headline)</p>
+            <p class="result \(style)">\(markup: headline)</p>
             \(markup: body)<dl>\(markup: conditions)<dt>Command</dt><dd><code>\(environment.command)</code></dd></dl>
             </details></body></html>
 
@@ -155,6 +169,11 @@ package struct ReportPage: Sendable {
           border-radius: 6px; padding: 10px 12px }
         .result { font-size: 19px; font-weight: 600; margin: 10px 0; border-left: 6px solid var(--green) }
         .failed { background: var(--bad-ground); border-left-color: var(--red) }
+        .unknown { background: var(--warn-ground); border-left-color: var(--orange) }
+        .finding { background: var(--panel); border: 1px solid var(--line); border-left: 6px solid var(--red);
+          border-radius: 6px; padding: 8px 12px; margin: 10px 0; break-inside: avoid }
+        .finding h3, .finding dl, .finding p { margin: 4px 0 } .finding code { color: var(--bad) }
+        a { color: var(--blue); margin-right: 12px } .target { scroll-margin-top: 60px }
         .warning { background: var(--warn-ground); padding: 8px 12px; border-radius: 6px }
         .figures { display: grid; grid-auto-flow: column; grid-auto-columns: minmax(0, 1fr); gap: 10px }
         .figures b { display: block; font-size: 40px; line-height: 48px }

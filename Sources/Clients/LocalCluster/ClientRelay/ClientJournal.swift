@@ -1,3 +1,4 @@
+import ClientObserver
 import Foundation
 import Primitives
 
@@ -18,6 +19,9 @@ package struct ClientJournal: Sendable {
         case node(Int, isUp: Bool, time: Double)
     }
 
+    /// The number of connections that are always kept apart.
+    private static let exactLimit = 20_000
+
     package static var now: Double { Double(Instant.current.nanoseconds) / 1e9 }
 
     /// In the order in which their sockets were closed.
@@ -26,6 +30,8 @@ package struct ClientJournal: Sendable {
     package private(set) var faults: [FaultRecord] = []
     package private(set) var outages: [Outage] = []
     private var bytesRead = 0
+    /// The indexes in `closed` of the records that may absorb others, by name and node.
+    private var mergeTargets: [String: Int] = [:]
 
     package init() {}
 
@@ -48,10 +54,27 @@ package struct ClientJournal: Sendable {
         bytesRead = answer.journalLength
     }
 
+    /// A client that connects for each message gets one record per second, so that a run of hours fits into memory.
+    private mutating func add(_ connection: ConnectionRecord) {
+        guard closed.count >= Self.exactLimit, connection.hits.isEmpty, connection.end?.isByClient == true else {
+            mergeTargets = [:]
+            return closed.append(connection)
+        }
+        let key = "\(connection.node) \(connection.listener) \(connection.name)"
+        guard let index = mergeTargets[key], connection.end?.time ?? 0 < (closed[index].activity.opened ?? 0) + 1 else {
+            mergeTargets[key] = closed.count
+            return closed.append(connection)
+        }
+        closed[index].activity.add(connection.activity)
+        closed[index].end = connection.end
+        closed[index].count += 1
+    }
+
     private mutating func add(_ entry: Entry) {
         switch entry {
-        case .closed(let connection): closed.append(connection)
+        case .closed(let connection): add(connection)
         case .fault(let fault):
+            mergeTargets = [:]
             guard let index = faults.lastIndex(where: { $0.id == fault.id }) else { return faults.append(fault) }
             faults[index] = fault
         case .node(let node, false, let time): outages.append(Outage(node: node, began: time))

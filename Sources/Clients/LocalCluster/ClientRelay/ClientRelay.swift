@@ -27,6 +27,7 @@ package final class ClientRelay: @unchecked Sendable {
     /// The journal's file descriptor. Only a temporary cluster has a journal, because it grows with every connection.
     private var journal: Int32?
     private var ledger: MessageLedger?
+    private var isFrozen = false { didSet { for connection in connections { connection.isFrozen = isFrozen } } }
 
     package init(_ cluster: Cluster) {
         self.cluster = cluster
@@ -63,6 +64,7 @@ package final class ClientRelay: @unchecked Sendable {
             watch(node)
             applyNodeFaults(to: $0)
         }
+        if isFrozen { connection.isFrozen = true }
         connections.append(connection)
     }
 
@@ -82,11 +84,15 @@ package final class ClientRelay: @unchecked Sendable {
         case .begin(let fault): answer.connections = begin(fault).map(\.record)
         case .end(let id, let resets): answer.ended = end(resets: resets) { $0.id == id }
         case .heal: answer.ended = end { fault in !nodes.values.contains { $0.fault == fault.id } }
+        case .freeze: isFrozen = true
         case .list, .summary: break
         }
         removeClosedConnections()
         if case .list = request { answer.connections = connections.map(\.record).filter { $0.activity.opened != nil } }
-        if case .summary = request { answer.messages = ledger?.summary() }
+        if case .summary(let end) = request {
+            answer.messages = ledger?.summary(at: end)
+            isFrozen = false
+        }
         answer.journalLength = journal.map { lseek($0, 0, SEEK_END) } ?? 0
         return answer
     }

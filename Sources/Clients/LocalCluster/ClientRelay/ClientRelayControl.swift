@@ -11,7 +11,8 @@ package struct ClientRelayControl: Sendable {
         case begin(FaultRecord)
         case end(Int, resets: Bool)
         case heal
-        case summary
+        case freeze
+        case summary(end: Double)
     }
 
     struct Answer: Codable {
@@ -40,8 +41,13 @@ package struct ClientRelayControl: Sendable {
     @discardableResult
     func ask(_ request: Request) throws(LocalFailure) -> Answer { try socket.ask(request, of: process) }
 
+    /// Holds back all that the clients send until `messages` is called, so that the queues stand still.
+    package func freeze() throws(LocalFailure) { try ask(.freeze) }
+
     /// Nil unless the cluster is a temporary one.
-    package func messages() throws(LocalFailure) -> MessageSummary? { try ask(.summary).messages }
+    package func messages(at end: Double) throws(LocalFailure) -> MessageSummary? {
+        try ask(.summary(end: end)).messages
+    }
 
     // MARK: The mode
 

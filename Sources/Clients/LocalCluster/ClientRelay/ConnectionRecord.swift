@@ -29,6 +29,8 @@ package struct ConnectionRecord: Codable, Sendable {
     package var activity = ClientActivity()
     package var hits: [Hit] = []
     package var end: End?
+    /// More than 1 if the journal has merged brief connections into this record.
+    package var count = 1
 
     package var name: String { activity.name ?? activity.library ?? "\(listener) client" }
 }

@@ -28,6 +28,12 @@ final class TappedConnection: RelayTap {
     /// For each sender, when the bandwidth limit allows the next read.
     private var nextReadTimes = [Instant.zero, .zero]
     private var hasCrashed = false
+    /// Some libraries answer the end of the socket with `connection.close`, which does not make it their decision.
+    private var wasEndedByNode = false
+    /// When the client last sent something, or the relay last kept it from doing so.
+    private var lastHeard = 0.0
+    /// Set while the queues are counted at the end of a run, so that the client changes nothing.
+    var isFrozen = false { didSet { sockets.advance() } }
     private let hasLedger: Bool
 
     init(
@@ -45,14 +51,16 @@ final class TappedConnection: RelayTap {
     /// Call once the sockets are closed.
     func finish() {
         recordEnd(isByClient: false)
+        tap.isDisturbed = storedRecord.end?.fault != nil || tap.isDisturbed && storedRecord.end?.isByClient == true
         tap.end(wasKilledOnPurpose: hasCrashed, at: ClientJournal.now)
     }
 
     var record: ConnectionRecord {
         var record = storedRecord
         record.activity = tap.activity
+        record.activity.silence = storedRecord.activity.silence
         // The client's own close may have been held back by a fault.
-        if tap.observer.isClosing { record.end?.isByClient = true }
+        if tap.observer.isClosing && !wasEndedByNode { record.end?.isByClient = true }
         return record
     }
 
@@ -69,7 +77,7 @@ final class TappedConnection: RelayTap {
 
     /// Most data that the relay does not take waits in the kernel, as it would in the network.
     func allowance(of side: Int) -> (from: Instant, bytes: Int)? {
-        guard !has(.silence), side == ClientTap.Sender.node.rawValue || !tap.isHolding else { return nil }
+        guard !has(.silence), side == ClientTap.Sender.node.rawValue || !tap.isHolding && !isFrozen else { return nil }
         return (nextReadTimes[side], bytesPerSecond.map { max(1, $0 / 50) } ?? 64 << 10)
     }
 
@@ -79,7 +87,8 @@ final class TappedConnection: RelayTap {
         // An AMQP client that hangs up here has lost its connection. Other clients may just have finished.
         guard !isWaiting else { return isNode ? () : recordEnd(isByClient: !tap.activity.isDecoded) }
         let isByNode = isNode || tap.observer.isClosedByNode
-        if isByNode && !tap.observer.isClosing { nodeClosed(self) }
+        wasEndedByNode = isByNode && !tap.observer.isClosing
+        if wasEndedByNode { nodeClosed(self) }
         recordEnd(isByClient: !isByNode)
     }
 
@@ -90,6 +99,8 @@ final class TappedConnection: RelayTap {
         let now = ClientJournal.now
         let previous = tap.activity.lastMessage
         let settled = tap.activity.acknowledged + tap.activity.autoAcknowledged
+        if sender == .client { lastHeard = now }
+        tap.isDisturbed = faults.contains { !$0.isCrash } || now < (lastEnded?.time ?? 0) + 1
         let forwardedBytes = tap.read(bytes, from: sender, at: now)
         if let bytesPerSecond {
             nextReadTimes[sender.rawValue] =
@@ -171,6 +182,7 @@ final class TappedConnection: RelayTap {
     }
 
     func tick(at now: Double) {
+        if has(.silence) || has(.bandwidth) || tap.isHolding { lastHeard = now }
         if let resetTime, now >= resetTime { return reset() }
         // Send heartbeats for the blocked client: the node does not know of the block, and would time it out.
         guard tap.isHolding, tap.activity.isDecoded, now >= lastHeartbeat + Self.heartbeatInterval else { return }
@@ -205,6 +217,11 @@ final class TappedConnection: RelayTap {
     func recordEnd(isByClient: Bool) {
         guard storedRecord.end == nil else { return }
         let now = ClientJournal.now
+        if let heartbeat = tap.activity.heartbeat, heartbeat > 0, !isByClient, tap.activity.unacknowledged > 0,
+            !isFrozen, now - lastHeard > 1.5 * Double(heartbeat)
+        {
+            storedRecord.activity.silence = now - lastHeard
+        }
         let recentFault = lastEnded.flatMap { !isByClient && now < $0.time + 1 ? $0.fault : nil }
         storedRecord.end = ConnectionRecord.End(
             time: now, fault: storedRecord.hits.last { isAffected($0.fault) }?.fault ?? recentFault,

@@ -82,7 +82,9 @@ struct ChaosRunCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("Exit with 1 if fewer faults than this hit a client.", valueName: "number"))
     var minFaults: Int?
 
-    @Flag(help: "Exit with 1 if the review has a finding, if no fault hit a client, or if a node crashed.")
+    @Flag(
+        help:
+            "Exit with 1 on a finding, such as a lost or stranded job, if no fault hit a client, or if a node crashed.")
     var strict = false
 
     @Option(help: ArgumentHelp("Leave findings of this kind out of the review. May be repeated.", valueName: "finding"))
@@ -244,11 +246,11 @@ struct ChaosRunCommand: AsyncParsableCommand {
         }
         if !failureReasons.isEmpty { Output.warn("the run has failed: \(failureReasons.joined(separator: "; "))") }
         let repeatCommand = repeatCommandLine(seed: seed)
-        if let json {
-            try ReportFile.write("\(review.json(seed: seed, exitCode: status, repetition: repeatCommand))\n", to: json)
-        }
+        guard json != nil || output.report != nil else { return status }
+        let record = review.json(seed: seed, exitCode: status, repetition: repeatCommand)
+        if let json { try ReportFile.write("\(record)\n", to: json) }
         if let path = output.report {
-            try ReportFile.write(review.html(repetition: repeatCommand, environment: environment), to: path)
+            try ReportFile.write(review.html(record: record, environment: environment), to: path)
             Output.warn("the report is in \(path)")
         }
         return status
