@@ -253,6 +253,7 @@ struct AccountReview {
             return add(
                 .endlessRedelivery, endless,
                 "It has failed \(endless.count.counted("job")) from '\(name)' ten times or more, and nothing ends that."
+                    + (requeued == nil ? " They come back as new messages, so the worker must count the rounds." : "")
             )
         }
         let unsettled = incident(.unsettled, in: index)
@@ -302,7 +303,7 @@ struct AccountReview {
             add(
                 .repeated, incident,
                 "It caused \(incident.count.counted("redelivery", plural: "redeliveries")) from \(name) without a "
-                    + "fault, by closing its channel on jobs that it had begun.")
+                    + "fault, by not settling jobs that it had begun.")
         case .unanswered, .awaited:
             guard !history.connections.contains(where: \.activity.isCelery) else { break }
             let wait = (history.connections.map { $0.end?.time ?? run.ended }.max() ?? 0) - incident.time

@@ -97,7 +97,7 @@ final class DeliveryLedger {
             (job.wasDropped, job.attempts) = (false, job.attempts + 1)
             if job.attempts == 2 { book.queues[queue].repeated += 1 }
             job.unsettledSince = job.unsettledSince ?? now
-            republished.delivered(fingerprint.content, to: receiver)
+            republished.delivered(fingerprint.content, as: delivery)
         }
         if !isLost || receiver.isAutoAck { job.last = delivery }
         if receiver.isAutoAck { remove(&job, as: isLost ? .lostOnTheWay : .autoAcknowledged, at: now) }
@@ -113,7 +113,7 @@ final class DeliveryLedger {
         defer { jobs[delivery.job] = job }
         (job.held, job.last) = (job.held - 1, delivery)
         (job.unsettledSince, job.heldSeconds, job.wasOvertaken) = (nil, 0, false)
-        republished.settled(delivery.content, at: now)
+        republished.settled(delivery.content, as: delivery, at: now)
         switch settlement {
         case .acknowledge: job.failures = 0
         case .reject: job.failures = delivery.deaths + 1

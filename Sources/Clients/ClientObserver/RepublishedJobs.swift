@@ -7,6 +7,7 @@ struct RepublishedJobs {
         var rounds: Int32 = 0
         /// The last delivery, until the body is published again.
         var receiver: DeliveryLedger.Receiver?
+        var tag: UInt64 = 0
         var settled: Double?
         var last: MessageSummary.Incident?
     }
@@ -18,14 +19,16 @@ struct RepublishedJobs {
 
     private var bodies = RecentTable<Body>(generationSize: 20_000)
 
-    mutating func delivered(_ content: Int, to receiver: DeliveryLedger.Receiver) {
+    mutating func delivered(_ content: Int, as delivery: DeliveryLedger.Delivery) {
         var body = bodies[content] ?? Body()
-        (body.receiver, body.settled) = (receiver, nil)
+        (body.receiver, body.tag, body.settled) = (delivery.receiver, delivery.tag, nil)
         bodies[content] = body
     }
 
-    mutating func settled(_ content: Int, at now: Double) {
-        if bodies[content]?.receiver != nil { bodies[content]?.settled = now }
+    /// The next round may arrive before the worker has settled this one.
+    mutating func settled(_ content: Int, as delivery: DeliveryLedger.Delivery, at now: Double) {
+        guard let body = bodies[content], body.receiver === delivery.receiver, body.tag == delivery.tag else { return }
+        bodies[content]?.settled = now
     }
 
     mutating func published(_ fingerprint: Fingerprint, on connection: Int, at now: Double) {

@@ -109,6 +109,18 @@ struct DeliveryLedgerTests {
         #expect(count(.circling) == (isSentAgain ? 1 : 0))
     }
 
+    @Test func aJobCirclesAlsoIfItsNextRoundArrivesBeforeTheAcknowledgement() {
+        var worker = consumer(1)
+        var tag = worker.receive("job")
+        for _ in 0..<12 {
+            worker.publish("job")
+            let next = worker.receive("job")
+            worker.send(BasicAck(deliveryTag: tag))
+            tag = next
+        }
+        #expect(count(.circling) == 1)
+    }
+
     @Test func anAcknowledgementAfterTheConsumerTimeoutRemovesNothing() {
         var client = consumer(1)
         let tag = client.receive("job")
