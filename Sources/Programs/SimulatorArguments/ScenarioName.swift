@@ -4,7 +4,7 @@ package struct ScenarioName: ExpressibleByArgument, Sendable {
     /// The names for help and shell completion. `SimulationTests` checks them against the simulator's scenarios.
     package static let allValueStrings = [
         "mass-restart", "mass-pause", "dropped-connection", "short-faults", "misplaced-leader", "deposed-leader",
-        "damaged-leader",
+        "damaged-leader", "damaged-tail",
         "interrupted-transfer", "survivor-in-transfer", "survivor-ahead-of-metadata", "uncommitted-promotion",
         "unreadable-segment", "trimmed-stream", "shared-log", "stalled-replica", "mqtt-cut-link", "mqtt-isolated-node",
         "mqtt-slow-commit", "mqtt-abandoned", "mqtt-full-queue",

@@ -118,6 +118,10 @@ package final class DirectoryVerifier {
         if awaitedReporters.remove(peer) != nil { review() }
     }
 
+    func noteDamage(_ entries: [LogEnd], of group: GroupID, from peer: NodeID) {
+        logEnds.noteDamage(entries, of: group, from: peer, now: shard.now)
+    }
+
     func noteVoters(isListening: (NodeID) -> Bool, now: Instant) {
         guard shard.trust.state == .listening || shard.trust.state == .unwitnessed else { return }
         shard.now = now

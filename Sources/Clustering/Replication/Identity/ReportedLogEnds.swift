@@ -6,6 +6,9 @@ import Topology
 struct ReportedLogEnds {
     private var reports: [NodeID: (directoryID: StoreID?, epoch: EpochRange, ends: [GroupID: LogEnd])] = [:]
 
+    /// The entries that each peer has lately asked for, because they are damaged on its disk.
+    private var damage: [NodeID: [GroupID: (entries: [LogEnd], until: Instant)]] = [:]
+
     var peers: some Collection<NodeID> { reports.keys }
 
     func contains(_ peer: NodeID) -> Bool { reports[peer] != nil }
@@ -16,11 +19,23 @@ struct ReportedLogEnds {
         reports[peer] = (shard.peers[peer]?.directoryID, shard.epoch.range, relevantEnds)
     }
 
+    /// A peer repeats its request several times a second, until the entries are repaired.
+    mutating func noteDamage(_ entries: [LogEnd], of group: GroupID, from peer: NodeID, now: Instant) {
+        if reports[peer]?.ends[group] != nil { damage[peer, default: [:]][group] = (entries, now + .seconds(1)) }
+    }
+
+    /// Whether the peer cannot read the entry that follows `end`, so that no candidate could get more from it.
+    private func isDamaged(after end: LogEnd, _ group: GroupID, on peer: NodeID, now: Instant) -> Bool {
+        guard let damage = damage[peer]?[group], now < damage.until else { return false }
+        return damage.entries.contains { $0 > end && $0.index <= end.index.next }
+    }
+
     /// Whether a peer has reported a log that is ahead of `end`. A report no longer counts after a forced recovery, or
     /// once its directory has been replaced, because no candidate could catch up with it then.
     func isAhead(_ peer: NodeID, of end: LogEnd, _ group: GroupID, in shard: any ShardContext) -> Bool {
         guard let report = reports[peer], let reported = report.ends[group], reported > end,
-            report.epoch == shard.epoch.range, let directoryID = report.directoryID
+            report.epoch == shard.epoch.range, let directoryID = report.directoryID,
+            !isDamaged(after: end, group, on: peer, now: shard.now)
         else { return false }
         // The metadata group needs a leader to record a replacement, so use the peer's connection instead.
         return group == .topology
