@@ -28,8 +28,8 @@ CORRECT = [
     ("pika", "gets"), ("pika", "long_job_in_thread"), ("pika", "retries_through_dead_letters"), ("celery", "safe"),
     ("aio_pika", "calls_with_timeout")]
 QUICK = {"discards", "forgets_failed_jobs", "calls_with_timeout"}
-FATES = """acknowledged auto_acknowledged discarded dead_lettered expired dropped deduplicated parked purged deleted left
-    unknown""".split()
+FATES = """acknowledged auto_acknowledged discarded dead_lettered expired dropped deduplicated parked purged deleted
+    left unknown""".split()
 
 
 @pytest.fixture(autouse=True)

@@ -99,7 +99,8 @@ def test_auto_delete_work_queue_that_loses_nothing_gets_no_finding(tmp_path):
         channel.connection.close()"""
     run = Run(tmp_path, "--faults none", "python", "-c", program)
     [queue] = run.review["queues"]
-    assert run.findings == {} and (queue["name"], queue["stored"], queue["acknowledged"]) == ("(temporary queues)", 1, 1)
+    assert run.findings == {}
+    assert (queue["name"], queue["stored"], queue["acknowledged"]) == ("(temporary queues)", 1, 1)
 
 
 @LONG
