@@ -118,8 +118,8 @@ package final class DirectoryVerifier {
         if awaitedReporters.remove(peer) != nil { review() }
     }
 
-    func noteDamage(_ entries: [LogEnd], of group: GroupID, from peer: NodeID) {
-        logEnds.noteDamage(entries, of: group, from: peer, now: shard.now)
+    func noteUnreadable(_ entries: [LogIndex], of group: GroupID, on peer: NodeID) {
+        logEnds.noteUnreadable(entries, of: group, on: peer, now: shard.now)
     }
 
     func noteVoters(isListening: (NodeID) -> Bool, now: Instant) {

@@ -6,8 +6,8 @@ import Topology
 struct ReportedLogEnds {
     private var reports: [NodeID: (directoryID: StoreID?, epoch: EpochRange, ends: [GroupID: LogEnd])] = [:]
 
-    /// The entries that each peer has lately asked for, because they are damaged on its disk.
-    private var damage: [NodeID: [GroupID: (entries: [LogEnd], until: Instant)]] = [:]
+    /// For each peer, the first uncommitted entry that it has lately asked for, because its own copy is damaged.
+    private var unreadable: [NodeID: [GroupID: (index: LogIndex, until: Instant)]] = [:]
 
     var peers: some Collection<NodeID> { reports.keys }
 
@@ -20,14 +20,14 @@ struct ReportedLogEnds {
     }
 
     /// A peer repeats its request several times a second, until the entries are repaired.
-    mutating func noteDamage(_ entries: [LogEnd], of group: GroupID, from peer: NodeID, now: Instant) {
-        if reports[peer]?.ends[group] != nil { damage[peer, default: [:]][group] = (entries, now + .seconds(1)) }
+    mutating func noteUnreadable(_ entries: [LogIndex], of group: GroupID, on peer: NodeID, now: Instant) {
+        guard reports[peer]?.ends[group] != nil else { return }
+        unreadable[peer, default: [:]][group] = entries.min().map { ($0, now + .seconds(1)) }
     }
 
-    /// Whether the peer cannot read the entry that follows `end`, so that no candidate could get more from it.
-    private func isDamaged(after end: LogEnd, _ group: GroupID, on peer: NodeID, now: Instant) -> Bool {
-        guard let damage = damage[peer]?[group], now < damage.until else { return false }
-        return damage.entries.contains { $0 > end && $0.index <= end.index.next }
+    /// Whether a candidate has all that the peer can send.
+    private func isUnreadable(after end: LogEnd, _ group: GroupID, on peer: NodeID, now: Instant) -> Bool {
+        unreadable[peer]?[group].map { now < $0.until && $0.index <= end.index.next } ?? false
     }
 
     /// Whether a peer has reported a log that is ahead of `end`. A report no longer counts after a forced recovery, or
@@ -35,7 +35,7 @@ struct ReportedLogEnds {
     func isAhead(_ peer: NodeID, of end: LogEnd, _ group: GroupID, in shard: any ShardContext) -> Bool {
         guard let report = reports[peer], let reported = report.ends[group], reported > end,
             report.epoch == shard.epoch.range, let directoryID = report.directoryID,
-            !isDamaged(after: end, group, on: peer, now: shard.now)
+            !isUnreadable(after: end, group, on: peer, now: shard.now)
         else { return false }
         // The metadata group needs a leader to record a replacement, so use the peer's connection instead.
         return group == .topology

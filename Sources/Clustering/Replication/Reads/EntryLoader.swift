@@ -59,8 +59,9 @@ package final class EntryLoader {
         var locations: [EntryLocation] = []
         var size = 0
         var next = index
+        // A damaged entry fails the whole read, so those before it are read without it.
         while size < readAhead, let location = replica.locations.first(from: next),
-            location.index < replica.tail.first
+            location.index < replica.tail.first, locations.isEmpty || !replica.damaged.contains(location.index)
         {
             locations.append(location)
             size += Int(location.length)

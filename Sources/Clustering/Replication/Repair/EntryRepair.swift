@@ -235,8 +235,11 @@ package final class EntryRepair {
             return requestedEntries
         }
         guard let replica = shard.replicas[group], shard.replicatesTo(node, replica) else { return }
-        shard.verifier.noteDamage(
-            requestedEntries.map { LogEnd(term: $1, index: $0, mayLead: false) }, of: group, from: node)
+        // Only a peer that has led has shown which of its entries are committed.
+        if case let (leader, commit) = replica.election.announced, leader == node {
+            let lacking = requestedEntries.filter { $0 > commit && replica.locations[$0]?.term != $1 }
+            shard.verifier.noteUnreadable(lacking.map(\.0), of: group, on: node)
+        }
         // Offer a snapshot if a requested entry has been compacted away.
         let base = replica.locations.base
         if replica.isLeader, requestedEntries.contains(where: { $0.0 <= base && replica.locations[$0.0] == nil }) {
