@@ -51,11 +51,15 @@ def test_only_a_departure_from_the_advice_gets_a_finding(tmp_path, library, kind
         assert run.clients["long_job worker"]["connections"] == 1
 
 
-def run_manual(directory, options, publisher, consumer, meanwhile="true"):
-    """Runs two programs of docs/applications.md until --timeout, and a command once the consumer has printed a line."""
+def save_programs(directory, publisher, consumer):
     for name, source in [("send.py", publisher), ("receive.py", consumer)]:
         source = re.sub(r"\b567[234]\b", r"\g<0> + int(os.environ['WARREN_PORT_OFFSET'])", source)
         (directory / name).write_text("import os\n" + re.sub(r"\b1000\b", "1_000_000", source))
+
+
+def run_manual(directory, options, publisher, consumer, meanwhile="true"):
+    """Runs two programs of docs/applications.md until --timeout, and a command once the consumer has printed a line."""
+    save_programs(directory, publisher, consumer)
     script = f"python send.py >/dev/null & python receive.py | (read first; {meanwhile} & cat >/dev/null)"
     run = Run(directory, options, "sh", "-c", script)
     assert (run.status, run.findings) == (124, {})
@@ -66,7 +70,8 @@ def example(section):
     return code_blocks(sections("applications")[section], "python")[0]
 
 
-@pytest.mark.parametrize("fault", ["pause", pytest.param("default", marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("fault", ["pause", "default"])
 @pytest.mark.parametrize("program", ["publisher", "caller"])
 def test_the_aio_pika_programs_of_the_manual_move_on_within_ten_seconds(tmp_path, program, fault):
     publisher, consumer = example("With aio-pika"), example("Consume and reconnect")
@@ -76,7 +81,7 @@ def test_the_aio_pika_programs_of_the_manual_move_on_within_ten_seconds(tmp_path
             "print(", "channel.basic_publish('', properties.reply_to, body); print(")
     if fault == "pause":
         pause = "warren chaos pause-node 1 --for 60"
-        run = run_manual(tmp_path, "--faults none --timeout 20", publisher, consumer, pause)
+        run = run_manual(tmp_path, "--faults none --timeout 30", publisher, consumer, pause)
         [recovery] = run.clients["aiormq"]["recoveries"]
         assert run.clients["aiormq"]["nodes"] == [1, 2] and recovery["next_message_ms"] < 10_000
     else:
@@ -90,5 +95,9 @@ def test_the_queues_of_the_manual_keep_failed_jobs(tmp_path):
         re.sub(r'.*queue_declare\("orders", durable.*\n', declaration, example(section))
         for section in ["Publish with confirms and reconnect", "Consume and reconnect"])
     consumer = consumer.replace("print(", "assert body != b'0'; print(")
-    run = run_manual(tmp_path, "--faults none --timeout 5", publisher, consumer)
+    save_programs(tmp_path, publisher, consumer)
+    script = """mkfifo out; python send.py & send=$!; python receive.py >out & receive=$!
+        { head -n 500 >/dev/null; kill $send $receive; } <out"""
+    run = Run(tmp_path, "--faults none", "sh", "-c", script)
+    assert (run.status, run.findings) == (0, {})
     assert {queue["name"]: queue["left"] for queue in run.review["queues"]}["orders.failed"] == 1

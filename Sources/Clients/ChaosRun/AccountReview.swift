@@ -248,7 +248,16 @@ struct AccountReview {
         let requeued =
             queue.unfinished == 0 || queue.reading?.hasDeliveryLimit == true && endsByLimit
             ? nil : incident(.requeued, in: index)
-        let circling = incident(.circling, in: index).flatMap { account.rows.contains { $0.unfinished > 0 } ? $0 : nil }
+        // A worker that has no other jobs may be running a recurring one.
+        let republished = incident(.republished, in: index)
+        let hasOtherJobs = queue.observed?.hasSeveralBodies == true
+        let circling = (incident(.circling, in: index) ?? (hasOtherJobs ? republished : nil)).flatMap { incident in
+            account.rows.contains { $0.unfinished > 0 } ? incident : nil
+        }
+        if let republished, !hasOtherJobs {
+            shares[historyOfClient[republished.client], default: Share()].unverified.append(
+                "Whether the job that it keeps publishing again to '\(name)' is meant to recur.")
+        }
         if let endless = requeued ?? circling {
             return add(
                 .endlessRedelivery, endless,

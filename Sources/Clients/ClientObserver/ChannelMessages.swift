@@ -26,6 +26,8 @@ struct ChannelMessages {
     private var unanswered = UnsettledTags<PublishLedger.Publish>()
     private var lastPublishInCommit: UInt64 = 0
     private var lastPublishTime = 0.0
+    /// Whether the channel has given jobs back. An open transaction may have held their results.
+    private var hasAbandoned = false
     /// The bodies that were returned, and whose confirms will follow.
     private var returnedBodies: [Int: Int] = [:]
     private var currentPublish: (publish: PublishLedger.Publish, reader: ContentReader)?
@@ -81,7 +83,10 @@ struct ChannelMessages {
             } else {
                 pendingConsumers.append(receiver)
             }
-        case .basicCancel(let cancel): consumers[cancel.consumerTag]?.hasEnded = true
+        case .basicCancel(let cancel):
+            consumers[cancel.consumerTag]?.hasEnded = true
+            // No answer follows, and only the deliveries in flight still need the consumer.
+            if cancel.noWait && consumers.count > 1_000 { consumers = consumers.filter { !$0.value.hasEnded } }
         case .basicGet(let get): lastGet = receiver(of: get.queue, isAutoAck: get.noAck, isGet: true)
         case .exchangeDeclare(let declare): book.declare(declare, in: vhost)
         case .queueDeclare(let declare):
@@ -276,6 +281,7 @@ struct ChannelMessages {
 
     private mutating func abandonDeliveries(isByFault: Bool, at now: Double) {
         ledger.deliveries.abandon(held.open.values + uncommitted.map(\.delivery), isByFault: isByFault, at: now)
+        if held.count + uncommitted.count > 0 { hasAbandoned = true }
         (held, uncommitted) = (UnsettledTags(), [])
     }
 
@@ -289,10 +295,8 @@ struct ChannelMessages {
         where isByFault && !receiver.isAutoAck && book.queues[receiver.queue].isSubscriber {
             book.add(.unsubscribed, by: client, in: receiver.queue, example: "", at: now)
         }
-        let lacksCommit =
-            isTransactional && !isByFault && held.count + uncommitted.count == 0
-            && (isOrderly || now > lastPublishTime + 2)
         abandonDeliveries(isByFault: isByFault || wasKilledOnPurpose, at: now)
+        let lacksCommit = isTransactional && !isByFault && !hasAbandoned && (isOrderly || now > lastPublishTime + 2)
         let publishes = takeUnanswered(0, multiple: true).map { tag, publish in
             var publish = publish
             // The node drops a transaction that the client leaves open.

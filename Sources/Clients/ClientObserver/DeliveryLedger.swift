@@ -26,7 +26,7 @@ final class DeliveryLedger {
         let tag: UInt64
         fileprivate let job: Int
         fileprivate let content: Int
-        fileprivate let deaths: Int32
+        fileprivate let deaths: Int
         fileprivate let time: Double
     }
 
@@ -39,14 +39,14 @@ final class DeliveryLedger {
         let example: String
         var last: Delivery
         /// The copies that have been delivered and not removed, and the deliveries that clients hold of them.
-        var open: Int32 = 0
-        var held: Int32 = 0
-        var removed: Int32 = 0
+        var open = 0
+        var held = 0
+        var removed = 0
         var lastRemoval = Removal.acknowledged
         /// How often the last copy has reached a client.
-        var attempts: Int32 = 0
+        var attempts = 0
         /// How often a client has given the job back, or has rejected it into a loop of dead letters.
-        var failures: Int32 = 0
+        var failures = 0
         /// Whether its last requeue followed another, as when a library returns what a consumer has prefetched.
         var mayHaveFailed = false
         /// When it first reached a client that has not settled it since.
@@ -58,7 +58,7 @@ final class DeliveryLedger {
     }
 
     /// A job that has failed this often, and is not finished, is taken to be delivered without end.
-    private static let failureLimit: Int32 = 10
+    private static let failureLimit = 10
 
     private let book: LedgerBook
     private var jobs = RecentTable<Job>(generationSize: 100_000)
@@ -90,6 +90,8 @@ final class DeliveryLedger {
         job.mayHaveFailed = false
         book.queues[queue].delivered += 1
         book.queues[queue].lastDelivery = now
+        book.queues[queue].firstBody = book.queues[queue].firstBody ?? fingerprint.content
+        if book.queues[queue].firstBody != fingerprint.content { book.queues[queue].hasSeveralBodies = true }
         if !isLost {
             if job.wasDropped {
                 book.add(.repeated, by: job.last.receiver.client, in: queue, example: job.example, at: now)
@@ -97,7 +99,8 @@ final class DeliveryLedger {
             (job.wasDropped, job.attempts) = (false, job.attempts + 1)
             if job.attempts == 2 { book.queues[queue].repeated += 1 }
             job.unsettledSince = job.unsettledSince ?? now
-            republished.delivered(fingerprint.content, as: delivery)
+            if !book.queues[queue].isTemporary { republished.delivered(fingerprint.content, as: delivery) }
+            if receiver.isAutoAck { republished.settled(fingerprint.content, as: delivery, at: now) }
         }
         if !isLost || receiver.isAutoAck { job.last = delivery }
         if receiver.isAutoAck { remove(&job, as: isLost ? .lostOnTheWay : .autoAcknowledged, at: now) }
@@ -184,9 +187,9 @@ final class DeliveryLedger {
                 time: job.unsettledSince ?? job.last.time)
             let key = [kind.hashValue, receiver.queue]
             if kind == .unsettled && incidents[key] == nil {
-                summary.queues[receiver.queue].attempts = Int(job.attempts)
+                summary.queues[receiver.queue].attempts = job.attempts
             }
-            incidents[key, default: first].count += max(1, Int(job.open))
+            incidents[key, default: first].count += max(1, job.open)
         }
         let unfinished = jobs.values.filter { $0.open > 0 || $0.failures >= Self.failureLimit }
         for job in unfinished.sorted(by: { $0.unsettledSince ?? now < $1.unsettledSince ?? now }) {

@@ -16,7 +16,7 @@ struct Fingerprint {
     /// A hash of `x-publisher-name`, `x-publishing-id` and the route.
     var publishingID: Int?
     /// How often the message has been dead-lettered from one queue.
-    var deaths: Int32 = 0
+    var deaths = 0
     var correlation = 0
     var replyTo: String?
     /// How a finding names the message: by the start of a text body, or else by its ID or its size.
@@ -75,7 +75,7 @@ struct ContentReader {
         fingerprint.correlation = properties.correlationID?.hashValue ?? 0
         if case .array(let deaths)? = properties.headers?["x-death"] {
             let count = deaths.compactMap { $0.table?["count"]?.integer }.max() ?? 0
-            fingerprint.deaths = Int32(max(0, min(count, 1_000_000)))
+            fingerprint.deaths = Int(max(0, min(count, 1_000_000)))
         }
         let number = properties.headers?["x-publishing-id"]?.integer.flatMap { number in
             properties.headers?["x-publisher-name"]?.text.map { "\($0) \(number)" }

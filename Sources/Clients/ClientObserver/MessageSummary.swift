@@ -32,6 +32,8 @@ package struct MessageSummary: Codable, Sendable {
         /// When a client first subscribed or got a message.
         package var firstConsumed: Double?
         package var wasSubscribed = false
+        var firstBody: Int?
+        package var hasSeveralBodies = false
         package var lastConsumer: Int?
         var lastDelivery = 0.0
         /// When a client last removed a message.
@@ -95,8 +97,10 @@ package struct MessageSummary: Codable, Sendable {
             case repeated
             /// Given back again and again.
             case requeued
-            /// Dead-lettered or published again and again.
+            /// Rejected into a loop of dead letters again and again.
             case circling
+            /// Published again by their worker whenever it gets them.
+            case republished
             /// Purged, or deleted with their queue, on the client's request.
             case removed
             /// Deleted with a temporary queue that the client then declared again.

@@ -87,9 +87,10 @@ final class PublishLedger {
         book.routes[publish.route].accepted[publish.client, default: 0] += 1
         guard let fingerprint = publish.fingerprint else { return }
         if let number = fingerprint.publishingID {
-            // A digest of what tells the message from others; 0 if a resend is to be expected, with whatever body.
-            let terms = fingerprint.terms?.all.reduce(0) { $0 &* 31 &+ $1.bits } ?? fingerprint.content
-            let digest = isHidden ? 0 : UInt8(truncatingIfNeeded: terms.hashValue) | 1
+            // A digest of the numbers in the body, because a resend may have a new time or UUID. It is 0 if there are
+            // none, or if the client may have missed this confirm.
+            let numbers = publish.terms.filter { $0.kind == .number }
+            let digest = isHidden || numbers.isEmpty ? 0 : UInt8(truncatingIfNeeded: numbers.hashValue) | 1
             if let earlier = stored[number] {
                 book.routes[publish.route].deduplicated += 1
                 if earlier != 0 && digest != 0 && earlier != digest {

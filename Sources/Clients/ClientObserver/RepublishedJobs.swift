@@ -4,7 +4,9 @@ struct RepublishedJobs {
     private struct Body {
         /// The publishes that were not made on receiving the same body.
         var originals: Int32 = 0
-        var rounds: Int32 = 0
+        var rounds = 0
+        /// The body and the route of the last round. A job that takes another route has left its loop.
+        var destination = 0
         /// The last delivery, until the body is published again.
         var receiver: DeliveryLedger.Receiver?
         var tag: UInt64 = 0
@@ -37,14 +39,15 @@ struct RepublishedJobs {
         guard let receiver = body.receiver, receiver.connection == connection,
             now - (body.settled ?? now) < Self.publishDelay
         else { return body.originals = min(body.originals, Self.originalLimit) + 1 }
-        (body.rounds, body.receiver, body.settled) = (body.rounds + 1, nil, nil)
+        body.rounds = fingerprint.body == body.destination ? body.rounds + 1 : 1
+        (body.destination, body.receiver, body.settled) = (fingerprint.body, nil, nil)
         body.last = .init(
-            kind: .circling, client: receiver.client, queue: receiver.queue, count: 1, example: fingerprint.example,
+            kind: .republished, client: receiver.client, queue: receiver.queue, count: 1, example: fingerprint.example,
             time: now)
     }
 
     /// The jobs that have gone round this often, and whose last round is not over.
-    func circling(rounds: Int32) -> [MessageSummary.Incident] {
+    func circling(rounds: Int) -> [MessageSummary.Incident] {
         bodies.values.filter { $0.rounds >= rounds && $0.originals <= Self.originalLimit && $0.settled == nil }
             .compactMap(\.last)
     }

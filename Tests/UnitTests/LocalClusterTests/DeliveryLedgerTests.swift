@@ -106,7 +106,7 @@ struct DeliveryLedgerTests {
             worker.publish("job")
             worker.send(BasicAck(deliveryTag: tag))
         }
-        #expect(count(.circling) == (isSentAgain ? 1 : 0))
+        #expect(count(.republished) == (isSentAgain ? 1 : 0))
     }
 
     @Test func aJobCirclesAlsoIfItsNextRoundArrivesBeforeTheAcknowledgement() {
@@ -118,7 +118,27 @@ struct DeliveryLedgerTests {
             worker.send(BasicAck(deliveryTag: tag))
             tag = next
         }
-        #expect(count(.circling) == 1)
+        #expect(count(.republished) == 1)
+    }
+
+    @Test func aJobThatItsWorkerFinallyPutsAsideDoesNotCircle() {
+        var worker = consumer(1)
+        for round in 1...12 {
+            let tag = worker.receive("job")
+            worker.send(BasicPublish(exchange: "", routingKey: round < 12 ? "q" : "failed"), from: .client, body: "job")
+            worker.send(BasicAck(deliveryTag: tag))
+        }
+        #expect(count(.republished) == 0)
+    }
+
+    @Test func theResultsOfAJobThatGoesBackToItsQueueNeedNoCommit() {
+        var worker = consumer(1)
+        worker.send(TxSelect())
+        worker.receive("job")
+        worker.publish("result 1", answer: nil)
+        worker.send(ChannelClose(replyCode: 200, classID: 0, methodID: 0))
+        worker.send(ChannelCloseOk(), from: .node)
+        #expect(ledger.summary(at: 100).missing.map(\.reason) == [.unstored])
     }
 
     @Test func anAcknowledgementAfterTheConsumerTimeoutRemovesNothing() {
@@ -147,6 +167,6 @@ struct DeliveryLedgerTests {
             let tag = client.receive("tick")
             client.send(BasicAck(deliveryTag: tag))
         }
-        #expect(queue.acknowledged == 30 && count(.circling) == 0)
+        #expect(queue.acknowledged == 30 && count(.republished) == 0)
     }
 }
