@@ -54,7 +54,7 @@ struct StorageScenarios: SimulationComponent {
         let tail = try script.inspector(of: queue.group, on: leader).locations(of: queue.group).filter {
             $0.index > shared && Int($0.length) >= ScriptedQueue.messageSize
         }
-        let entry = tail.sorted { $0.index < $1.index }.dropFirst(Int(options.seed % 3)).first
+        let entry = tail.sorted { $0.index < $1.index }.prefix(1 + Int(options.seed % 3)).last
         DiskDamage(simulation, on: leader).makeUnreadable(try script.unwrap(entry, "uncommitted entry"))
         try script.sleep(.seconds(1))
         for node in others { simulation.start(node) }
