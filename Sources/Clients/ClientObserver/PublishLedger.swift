@@ -43,6 +43,8 @@ final class PublishLedger {
     private let book: LedgerBook
     /// The number of confirms for each stored body or ID.
     private var stored = RecentTable<UInt8>(generationSize: 190_000)
+    /// By publishing ID, a digest of the message that was stored with it.
+    private var digests = RecentTable<Int>(generationSize: 100_000)
     private var recentPublishes = Ring<Publish>()
     private var termCounts = RecentTable<TermCounts>(generationSize: 8)
     private var doubts: [Int: Doubt] = [:]
@@ -90,15 +92,15 @@ final class PublishLedger {
             // A digest of the numbers in the body, because a resend may have a new time or UUID. It is 0 if there are
             // none, or if the client may have missed this confirm.
             let numbers = publish.terms.filter { $0.kind == .number }
-            let digest = isHidden || numbers.isEmpty ? 0 : UInt8(truncatingIfNeeded: numbers.hashValue) | 1
-            if let earlier = stored[number] {
+            let digest = isHidden || numbers.isEmpty ? 0 : numbers.hashValue
+            if let earlier = digests[number] {
                 book.routes[publish.route].deduplicated += 1
                 if earlier != 0 && digest != 0 && earlier != digest {
                     let queue = book.routes[publish.route].queues.min()
                     book.add(.renumbered, by: publish.client, in: queue, example: fingerprint.example, at: now)
                 }
             }
-            stored[number] = stored[number] ?? digest
+            digests[number] = digests[number] ?? digest
         }
         recordStored(fingerprint, confirms: 1)
     }
