@@ -13,7 +13,6 @@ package enum Scenario: String, CaseIterable, Sendable {
     case misplacedLeader = "misplaced-leader"
     case deposedLeader = "deposed-leader"
     case damagedLeader = "damaged-leader"
-    case damagedTail = "damaged-tail"
     case interruptedTransfer = "interrupted-transfer"
     case survivorInTransfer = "survivor-in-transfer"
     case survivorAheadOfMetadata = "survivor-ahead-of-metadata"
@@ -61,6 +60,7 @@ package enum Scenario: String, CaseIterable, Sendable {
     case formerVoter = "former-voter"
     case heldJobs = "held-jobs"
     case fastFailovers = "fast-failovers"
+    case damagedTail = "damaged-tail"
 
     var usesTenant: Bool {
         [.blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit, .stalledPublisher]
