@@ -329,7 +329,6 @@ extension Shard {
         if case .append(let append) = message {
             invariant(append.count == UInt64(entries.count), "an append arrives with all of its entries")
             replica.election.lastAppend = now
-            replica.election.announced = (node, max(append.commit, replica.election.announced.commit))
             // No entry may be written between a snapshot's last record and the end of its installation.
             guard !replica.reception.isInstalling else {
                 replica.reception.hold(message, entries, from: node)

@@ -118,10 +118,6 @@ package final class DirectoryVerifier {
         if awaitedReporters.remove(peer) != nil { review() }
     }
 
-    func noteUnreadable(_ entries: [LogIndex], of group: GroupID, on peer: NodeID) {
-        logEnds.noteUnreadable(entries, of: group, on: peer, now: shard.now)
-    }
-
     func noteVoters(isListening: (NodeID) -> Bool, now: Instant) {
         guard shard.trust.state == .listening || shard.trust.state == .unwitnessed else { return }
         shard.now = now

@@ -59,9 +59,8 @@ package final class EntryLoader {
         var locations: [EntryLocation] = []
         var size = 0
         var next = index
-        // A damaged entry fails the whole read, so those before it are read without it.
         while size < readAhead, let location = replica.locations.first(from: next),
-            location.index < replica.tail.first, locations.isEmpty || !replica.damaged.contains(location.index)
+            location.index < replica.tail.first
         {
             locations.append(location)
             size += Int(location.length)

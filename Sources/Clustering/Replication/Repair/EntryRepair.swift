@@ -10,7 +10,6 @@ protocol EntryRepairHost: ShardContext {
     var balancer: LeadershipBalancer { get }
     var lifecycle: ReplicaLifecycle { get }
     var entryLoader: EntryLoader { get }
-    var verifier: DirectoryVerifier { get }
 
     func isReachable(_ node: NodeID, of replica: Replica) -> Bool
     func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool
@@ -235,11 +234,6 @@ package final class EntryRepair {
             return requestedEntries
         }
         guard let replica = shard.replicas[group], shard.replicatesTo(node, replica) else { return }
-        // Only a peer that has led has shown which of its entries are committed.
-        if case let (leader, commit) = replica.election.announced, leader == node {
-            let lacking = requestedEntries.filter { $0 > commit && replica.locations[$0]?.term != $1 }
-            shard.verifier.noteUnreadable(lacking.map(\.0), of: group, on: node)
-        }
         // Offer a snapshot if a requested entry has been compacted away.
         let base = replica.locations.base
         if replica.isLeader, requestedEntries.contains(where: { $0.0 <= base && replica.locations[$0.0] == nil }) {

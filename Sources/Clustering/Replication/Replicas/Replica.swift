@@ -206,8 +206,6 @@ struct Election {
     var isLeaderless = false
     /// The previous leader and when it was lost; nil while a leader is known.
     var lastLeader: (node: NodeID, until: Instant)?
-    /// The sender of the last append, and the highest commit index in any.
-    var announced = (leader: NodeID?.none, commit: LogIndex.zero)
     /// When the last append arrived. In a busy group, it dates a leader's failure better than heartbeats do.
     var lastAppend = Instant.zero
     /// When the next campaign is due; nil if none is scheduled.
