@@ -142,7 +142,7 @@ final class VirtualNetwork {
     private func arrive(_ payload: Bytes, at time: Instant, end: Int, shard: Int, over link: VirtualPeerLink) {
         var time = time
         // With a connection for each shard, one of them is sometimes delayed.
-        if link.route(of: link.ends[end]) != nil && random.oneIn(32) {
+        if simulation.plan.delaysShards && link.route(of: link.ends[end]) != nil && random.oneIn(32) {
             time = time + .microseconds(random.next(below: 5_000))
         }
         time = max(link.shardArrivals[end][shard] ?? .zero, time)

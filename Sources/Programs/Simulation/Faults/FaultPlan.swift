@@ -72,6 +72,8 @@ struct FaultPlan {
     var sync = Interval.microseconds(100)
     var latency = Interval.microseconds(50)
     var jitter = Interval.microseconds(50)
+    /// Whether the connection of one shard sometimes falls up to 5 ms behind the others.
+    var delaysShards = true
     /// The bytes in flight at which a peer link applies backpressure.
     var backedUpBytes = 8 << 20
 

@@ -266,7 +266,8 @@ extension FaultPlan {
         case .heldJobs: prepareForTiming(sync: .milliseconds(1))
         case .fastFailovers:
             prepareForTiming(sync: FreezeScenarios.sync)
-            (latency, load.clientsRest) = (FreezeScenarios.hop, true)
+            // The scenario counts hops by the time that they take.
+            (latency, delaysShards, load.clientsRest) = (FreezeScenarios.hop, false, true)
         case .boundedWaits: prepareForTiming(sync: .milliseconds(1))
         case .loneWorker, .largeTransaction: prepareForTiming(sync: .milliseconds(5))
         case .blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit:
