@@ -28,6 +28,7 @@ struct FinalPhase: SimulationComponent {
         simulation.advance(to: busyTimes.reduce(max(now, network.busyUntil), max))
         if let downNode { checkOutage(of: downNode) }
         if !directories.unmounted.isEmpty { directories.mountNeededDisks() }
+        if plan.damage != nil { vouchDespiteDamage() }
         let healedAt = now
         eventually("every group has a leader in time", within: .seconds(2) + health.idlePassTime) {
             health.leaderlessGroup
@@ -85,6 +86,14 @@ struct FinalPhase: SimulationComponent {
 
     private func eventually(_ goal: String, within limit: Interval, _ problem: () -> String?) {
         simulation.eventually(goal, within: limit, problem)
+    }
+
+    /// Follows the advice of a rebooted node that cannot catch up with the damaged one. If that dropped a confirmed
+    /// entry, the checkers would fail the run.
+    private func vouchDespiteDamage() {
+        let wait = DirectoryWait(.damagedLog, for: [faults.damagedNode])
+        for process in processes where process.shard.verifier.wait == wait { process.vouch() }
+        simulation.scheduler.after(.seconds(1)) { vouchDespiteDamage() }
     }
 
     private var unservedLocalQueue: String? {

@@ -15,7 +15,7 @@ package struct ScenarioName: ExpressibleByArgument, Sendable {
         "follower-keys", "silent-subscribers", "abandoned-commit",
         "stalled-publisher", "several-cuts", "waiting-node",
         "durable-auto-delete", "returning-subscribers", "alternate-exchanges", "repeated-declarations", "reboots",
-        "restored-disk", "restored-minority", "former-voter", "held-jobs", "fast-failovers",
+        "restored-disk", "restored-minority", "former-voter", "held-jobs", "fast-failovers", "damaged-tail",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

@@ -118,6 +118,11 @@ package final class DirectoryVerifier {
         if awaitedReporters.remove(peer) != nil { review() }
     }
 
+    /// Records that a peer cannot read an entry that this node does not have.
+    func noteRepairRequest(of group: GroupID, from peer: NodeID) {
+        logEnds.noteRepairRequest(of: group, from: peer, now: shard.now)
+    }
+
     func noteVoters(isListening: (NodeID) -> Bool, now: Instant) {
         guard shard.trust.state == .listening || shard.trust.state == .unwitnessed else { return }
         shard.now = now
@@ -206,9 +211,12 @@ package final class DirectoryVerifier {
         case .outdated: return DirectoryWait(.outdated, for: missing)
         case .unverified, .recoveringCopy:
             return DirectoryWait(shard.configuration.verifiesEveryStart && !isCopy ? .everyStart : .copy, for: missing)
-        case .trusted where shard.trust.comparesLogs && shard.campaigns.leaderlessGroups > 0:
-            let awaited = logEnds.peers.filter { !shard.reaches($0) && isAhead($0) }.sorted()
-            return awaited.isEmpty ? nil : DirectoryWait(.longerLog, for: awaited)
+        case .trusted where shard.trust.comparesLogs:
+            let hasLeaders = shard.campaigns.leaderlessGroups == 0
+            let absent = hasLeaders ? [] : logEnds.peers.filter { !shard.reaches($0) && isAhead($0) }
+            guard absent.isEmpty else { return DirectoryWait(.longerLog, for: absent.sorted()) }
+            let damaged = Set(shard.workers.fromAll(\.verifier.damagedPeersAhead).joined())
+            return damaged.isEmpty ? nil : DirectoryWait(.damagedLog, for: damaged.sorted())
         case .trusted, .listening, .recovering, .refused, .rolledBack: return nil
         }
     }
@@ -222,6 +230,16 @@ package final class DirectoryVerifier {
     private func lags(_ peer: NodeID) -> Bool {
         shard.allReplicas.contains {
             $0.knownLeader == nil && logEnds.isAhead(peer, of: LogEnd(of: $0), $0.group, in: shard)
+        }
+    }
+
+    /// The peers with a longer log that no replica can catch up with. They lead for moments, so the group may have a
+    /// leader.
+    private var damagedPeersAhead: [NodeID] {
+        logEnds.peers.filter { peer in
+            logEnds.damagedGroups(of: peer, now: shard.now).contains { group in
+                shard.replicas[group].map { logEnds.isAhead(peer, of: LogEnd(of: $0), group, in: shard) } ?? false
+            }
         }
     }
 

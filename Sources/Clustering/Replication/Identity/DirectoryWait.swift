@@ -13,6 +13,8 @@ package struct DirectoryWait: Hashable, Sendable {
         case outdated = "rolled_back"
         /// A peer has reported a longer log than this node has, and has become unreachable.
         case longerLog = "longer_log"
+        /// A peer has reported a longer log than this node has, and cannot read an entry that no other member has sent.
+        case damagedLog = "damaged_log"
     }
 
     package let cause: Cause
@@ -32,6 +34,7 @@ extension DirectoryWait: CustomStringConvertible {
             case .everyStart: "cluster.verify_every_start is set"
             case .outdated: "the node's data directory was rolled back to an older copy"
             case .longerLog: "the node has restarted, and has fewer entries than an unreachable node"
+            case .damagedLog: "the node has restarted, and has fewer entries than a node that cannot read them"
             }
         guard !nodes.isEmpty else { return "\(reason), and other nodes get a moment to connect" }
         let (noun, pronoun) = nodes.count == 1 ? ("node", "it") : ("nodes", "them")
@@ -39,7 +42,11 @@ extension DirectoryWait: CustomStringConvertible {
             cause == .outdated
             ? "see 'warren recover --help'; recovery can lose confirmed messages"
             : "and this node's disk was not restored, run 'warren vouch DATA_DIRECTORY' on its machine"
-        return "\(reason), so \(noun) \(nodes.map { "\($0.rawValue)" }.joined(separator: ", ")) must confirm that it "
-            + "is up to date: start \(pronoun). If that is impossible, \(lastResort)"
+        let names = "\(noun) \(nodes.map { "\($0.rawValue)" }.joined(separator: ", "))"
+        guard cause != .damagedLog else {
+            return "\(reason) (\(names)), so a queue has no leader. If all other nodes run, \(lastResort)"
+        }
+        return "\(reason), so \(names) must confirm that it is up to date: start \(pronoun). If that is impossible, "
+            + lastResort
     }
 }

@@ -10,6 +10,7 @@ protocol EntryRepairHost: ShardContext {
     var balancer: LeadershipBalancer { get }
     var lifecycle: ReplicaLifecycle { get }
     var entryLoader: EntryLoader { get }
+    var verifier: DirectoryVerifier { get }
 
     func isReachable(_ node: NodeID, of replica: Replica) -> Bool
     func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool
@@ -234,6 +235,9 @@ package final class EntryRepair {
             return requestedEntries
         }
         guard let replica = shard.replicas[group], shard.replicatesTo(node, replica) else { return }
+        if requestedEntries.contains(where: { $0 > replica.raft.commit && replica.locations[$0]?.term != $1 }) {
+            shard.verifier.noteRepairRequest(of: group, from: node)
+        }
         // Offer a snapshot if a requested entry has been compacted away.
         let base = replica.locations.base
         if replica.isLeader, requestedEntries.contains(where: { $0.0 <= base && replica.locations[$0.0] == nil }) {

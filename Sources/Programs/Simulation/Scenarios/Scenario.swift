@@ -60,6 +60,7 @@ package enum Scenario: String, CaseIterable, Sendable {
     case formerVoter = "former-voter"
     case heldJobs = "held-jobs"
     case fastFailovers = "fast-failovers"
+    case damagedTail = "damaged-tail"
 
     var usesTenant: Bool {
         [.blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit, .stalledPublisher]
@@ -78,7 +79,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .shortFaults: .shortFault
         case .misplacedLeader: .misplacedLeader
         case .deposedLeader: .readAtDeposedLeader
-        case .damagedLeader: .damagedLeader
+        case .damagedLeader, .damagedTail: .damagedLeader
         case .interruptedTransfer: .interruptedTransfer
         case .survivorInTransfer: .survivorInTransfer
         case .survivorAheadOfMetadata: .survivorAheadOfMetadata
@@ -162,6 +163,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .mqttAbandoned: try MQTTScenarios(script: script).abandonSessions()
         case .mqttFullQueue: try MQTTScenarios(script: script).publishToFullQueue()
         case .damagedLeader: try StorageScenarios(script: script).damageLeader()
+        case .damagedTail: try StorageScenarios(script: script).damageUncommittedTail()
         case .unreadableSegment: try StorageScenarios(script: script).retireUnreadableSegments()
         case .trimmedStream: try StorageScenarios(script: script).restartAfterTrim()
         case .sharedLog: try StorageScenarios(script: script).losePowerAfterStreamSnapshots()
@@ -295,7 +297,7 @@ extension FaultPlan {
         case .mqttAbandoned: load.limits.mqttSessionLength = MQTTScenarios.sessionLength
         case .mqttFullQueue: break
         case .cutOffMember: nodes = 5
-        case .damagedLeader: shard.cacheLimit = 8 << 10
+        case .damagedLeader, .damagedTail: shard.cacheLimit = 8 << 10
         case .interruptedTransfer: shard.readAhead = 4 << 10
         case .survivorInTransfer:
             shard.readAhead = 4 << 10

@@ -60,6 +60,15 @@ struct ScriptedQueue {
         }
     }
 
+    /// Publishes without waiting for the confirms.
+    func send(_ count: Int, through node: NodeID) throws {
+        let process = try script.process(node)
+        process.loop(after: .zero) { [unowned process] in
+            guard let send = process.clients.openChannel().map({ publisher(on: $0) { _ in } }) else { return }
+            for _ in 0..<count { send(ScriptedQueue.messageSize) }
+        }
+    }
+
     /// Returns a function that publishes a message of some size.
     ///
     /// - Parameter onConfirm: gets the number of messages that a confirm covers.

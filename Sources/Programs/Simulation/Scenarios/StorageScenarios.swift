@@ -38,6 +38,40 @@ struct StorageScenarios: SimulationComponent {
         try script.require(electionWins <= 1, invariant: invariant, "\(leader) was elected \(electionWins) more times")
     }
 
+    /// Both followers reboot, and hear of the leader's longer log. The only copy of one entry is unreadable.
+    func damageUncommittedTail() throws {
+        let queue = try ScriptedQueue(script)
+        try queue.publish(through: NodeID(1))
+        try script.settle()
+        let (leader, others) = try script.roles(in: queue.group)
+        let shared = try newestMessages(of: queue, on: leader).index
+        for node in others { simulation.crash(node, isPowerLoss: true) }
+        // Later entries evict the first ones from the cache.
+        for _ in 0..<8 {
+            try queue.send(4, through: leader)
+            try script.sleep(.milliseconds(5))
+        }
+        let tail = try script.inspector(of: queue.group, on: leader).locations(of: queue.group).filter {
+            $0.index > shared && Int($0.length) >= ScriptedQueue.messageSize
+        }
+        let entry = tail.sorted { $0.index < $1.index }.prefix(1 + Int(options.seed % 3)).last
+        // The leader must step down first. A log that is known to be damaged is not reported.
+        try script.sleep(.seconds(2))
+        DiskDamage(simulation, on: leader).makeUnreadable(try script.unwrap(entry, "uncommitted entry"))
+        for node in others { simulation.start(node) }
+        // After a restore, the entries would have been confirmed. Only an operator knows that there was none.
+        let invariant = "a damaged leader gives way"
+        try script.sleep(.seconds(6))
+        for node in others {
+            let process = try script.process(node)
+            let wait = process.shard.verifier.wait
+            try script.require(
+                wait == DirectoryWait(.damagedLog, for: [leader]) && process.vouch() == .accepted,
+                invariant: invariant, "\(node) reports \(wait?.description ?? "no wait")")
+        }
+        try queue.publish(through: others[0], invariant: invariant)
+    }
+
     /// A file with an unreadable sector must not be recycled: a log that ended there would seem to lack records.
     func retireUnreadableSegments() throws {
         let queue = try ScriptedQueue(script)
