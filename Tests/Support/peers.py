@@ -204,11 +204,12 @@ class WarrenCluster(Cluster):
 
 def rabbitmq_command():
     """Returns the path of `rabbitmq-server` and the environment that it needs."""
-    if configured_path := os.environ.get("WARREN_RABBITMQ_SERVER"):
-        return configured_path, {}
     unpacked = ROOT / ".build/rabbitmq/usr/lib"
+    erlang = {"ERL_ROOTDIR": str(unpacked / "erlang"), "PATH": f"{unpacked}/erlang/bin:{os.environ['PATH']}"}
+    if configured_path := os.environ.get("WARREN_RABBITMQ_SERVER"):
+        is_unpacked = pathlib.Path(configured_path).resolve().is_relative_to(unpacked.resolve())
+        return configured_path, erlang if is_unpacked else {}
     if unpacked.exists():
-        erlang = {"ERL_ROOTDIR": str(unpacked / "erlang"), "PATH": f"{unpacked}/erlang/bin:{os.environ['PATH']}"}
         return str(unpacked / "rabbitmq/bin/rabbitmq-server"), erlang
     installed = pathlib.Path("/usr/lib/rabbitmq/bin/rabbitmq-server")
     if not installed.exists():
