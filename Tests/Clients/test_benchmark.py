@@ -144,3 +144,15 @@ def test_short_run_measures_warren_although_the_other_broker_fails_to_start(tmp_
     # No confirm can be quicker than the injected delays.
     assert runs[0].figures["median_ms"] >= 2.9 and runs[2].figures["quiet_ms"] >= 20
     assert not list(tmp_path.glob("run-*"))
+
+
+@needs_root
+def test_breadth_times_the_chosen_operations_at_two_sizes_on_two_warrens(tmp_path):
+    command = [ROOT / "Tests/benchmark", "breadth", "--only", "http-get,stomp-send", "--warren", BINARY, "--other",
+               BINARY, "--brokers", "warren,other", "--data", tmp_path, "--results", tmp_path / "results.json"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (0, ""), done.stdout
+    head, _, *rows = (line.strip("| ").split(" | ") for line in done.stdout.splitlines() if line.startswith("|"))
+    assert head[-3:] == ["Other Warren", "Its CPU", "Ratio"]
+    assert [(row[0].partition(":")[0], row[1]) for row in rows] == [("`http-get`", "100"), ("`stomp-send`", "10,000")]
+    assert all(float(cell.replace(",", "")) > 0 for row in rows for cell in row[2:])

@@ -18,7 +18,7 @@ from .results import Results, RunFailed
 from .runner import Runner
 
 
-def measure(options: argparse.Namespace, cases: dict[Case, list[str]], results: Results) -> None:
+def measure(options: argparse.Namespace, cases: dict[Case, list[str]], results: Results, runner: type[Runner]) -> None:
     brokers = {"warren"}.union(*cases.values())
     brokers |= {"rabbitmq"} if "classic" in brokers else set()
     for directory in (options.data, options.results.parent):
@@ -31,16 +31,23 @@ def measure(options: argparse.Namespace, cases: dict[Case, list[str]], results: 
         with programs.mounted_in_chroots(directory, list(servers.values())), \
                 contextlib.closing(Clusters(servers, directory, options.etcd)) as clusters:
             driver = RunSettings(servers["warren"].path, directory, options.seconds)
-            Runner(driver, clusters, results, options.queues).run(cases, options.runs, options.resume)
+            runner(driver, clusters, results, options.queues).run(cases, options.runs, options.resume)
 
 
 def main() -> bool:
     options = parse()
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
-    results, cases = Results(options.results), select(options.names, options.brokers)
+    results, cases, runner = Results(options.results), select(options.names, options.brokers), Runner
+    if options.is_breadth:
+        # It needs client libraries that are not installed for the other sections.
+        from . import breadth
+        operations = breadth.select(options.only or ["*"])
+        cases, runner = breadth.cases(operations, options.brokers), breadth.ScenarioRunner
     if options.runs:
-        measure(options, cases, results)
+        measure(options, cases, results, runner)
+    if options.is_breadth:
+        print(f"\n## breadth\n\n{breadth.table(operations, results)}")
     for name in options.names:
         if name in SECTIONS:
             print(f"\n## {name}\n\n{tables.table(SECTIONS[name], results) or 'Not measured.'}")

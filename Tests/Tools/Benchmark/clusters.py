@@ -18,6 +18,12 @@ from .plan import Setup
 from .programs import Server
 from .system import loop_device_disk
 
+# The further listeners of Setup.ALL_PROTOCOLS. These distances from the AMQP port lead out of `free_port`'s range.
+PORT_OFFSETS = {"mqtt": 7_000, "stomp": -7_000, "prometheus": -14_000}
+FURTHER_PLUGINS = {
+    Setup.SHOVEL: ["shovel"],
+    Setup.ALL_PROTOCOLS: ["mqtt", "stomp", "amqp1_0", "prometheus", "consistent_hash_exchange"]}
+
 
 @dataclass
 class BrokerUnderTest:
@@ -67,6 +73,14 @@ def await_members(cluster: Cluster) -> None:
 def unix_group_id(node: Broker) -> int:
     """Returns the node's Unix group ID, by which the packet filter recognizes its new connections."""
     return node.peer
+
+
+def listener_port(node: Broker, protocol: str) -> int:
+    return node.amqp + PORT_OFFSETS[protocol]
+
+
+def listener_settings(node: Broker) -> list[str]:
+    return [f"{protocol}.listeners.tcp.1=127.0.0.1:{listener_port(node, protocol)}" for protocol in ("mqtt", "stomp")]
 
 
 class Clusters:
@@ -126,21 +140,27 @@ class Clusters:
             settings = [f"stream.listeners.tcp.1=127.0.0.1:{node.stream}", *(tls_settings if index == 0 else [])]
             if self.setup == Setup.ZONES:
                 settings += [f"node_tags.az=zone-{index % 3}", "segment_size=8MiB"]
+            if self.setup == Setup.ALL_PROTOCOLS:
+                settings += listener_settings(node)
             node.command += [word for setting in settings for word in ("--set", setting)]
             node.environment = {"PATH": os.environ["PATH"]}
         return cluster
 
     def rabbitmq(self, cluster_directory: Path, name: str, tls_settings: list[str]) -> Cluster:
         os.environ["WARREN_RABBITMQ_SERVER"] = str(self.servers["rabbitmq"].path)
-        # A default installation collects no statistics for the management plugin.
+        # A default installation collects no statistics for the management plugin, but its lists need them.
+        has_lists = self.setup == Setup.ALL_PROTOCOLS
         cluster = RabbitMQCluster(
-            cluster_directory, 3, "management_agent.disable_metrics_collector = true",
+            cluster_directory, 3, f"management_agent.disable_metrics_collector = {str(not has_lists).lower()}",
             "collect_statistics_interval = 5000", name=name)
-        with (cluster[0].directory / "rabbitmq.conf").open("a") as file:
-            file.writelines(line + "\n" for line in tls_settings)
-        shovel = ",rabbitmq_shovel" if self.setup == Setup.SHOVEL else ""
+        plugins = ",".join(f"rabbitmq_{one}" for one in ("management", "stream", *FURTHER_PLUGINS.get(self.setup, [])))
         for node in cluster.nodes:
-            (node.directory / "plugins").write_text(f"[rabbitmq_management,rabbitmq_stream{shovel}].\n")
+            settings = [*tls_settings] if node is cluster[0] else []
+            if self.setup == Setup.ALL_PROTOCOLS:
+                settings += [*listener_settings(node), f"prometheus.tcp.port={listener_port(node, 'prometheus')}"]
+            with (node.directory / "rabbitmq.conf").open("a") as file:
+                file.writelines(line + "\n" for line in settings)
+            (node.directory / "plugins").write_text(f"[{plugins}].\n")
             # The script then replaces itself with the Erlang VM, whose process ID the faults need.
             node.environment["RUNNING_UNDER_SYSTEMD"] = "true"
         return cluster

@@ -14,10 +14,15 @@ BENCHMARK_DIRECTORY = programs.ROOT / ".build/benchmark"
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        "Tests/benchmark", description=__doc__, epilog=f"Sections: {', '.join(SECTIONS)}. Cases: {', '.join(CASES)}.")
+        "Tests/benchmark", description=__doc__,
+        epilog=f"Sections: {', '.join(SECTIONS)}. Cases: {', '.join(CASES)}. The name breadth, which stands alone, "
+               "times each feature at two sizes; with --runs 0, it lists its operations.")
     add = parser.add_argument
     add("names", nargs="*", metavar="NAME", default=list(SECTIONS), help="sections or single cases (default: all)")
-    add("--runs", type=int, default=5, help="runs of each case on each broker; 0 only shows the results (default: 5)")
+    add("--only", type=lambda text: text.split(","), metavar="OPERATIONS",
+        help="for breadth: some operations, such as http-get,mqtt-*; those that share their input run too")
+    add("--runs", type=int,
+        help="runs of each case on each broker; 0 only shows the results (default: 5, and 1 for breadth)")
     add("--seconds", type=float, default=10, help="length of a load; backlogs and waits grow with it (default: 10)")
     add("--queues", type=int, default=100_000, help="for many-queues; zones has 3 %% of them (default: 100000)")
     add("--brokers", type=lambda text: text.split(","), help=f"some of {','.join(BROKERS)}")
@@ -40,7 +45,12 @@ def parse() -> argparse.Namespace:
     options = parser.parse_intermixed_args()
     available = [broker for broker in BROKERS if broker not in ("other", "lavinmq") or getattr(options, broker)]
     options.brokers = options.brokers or available
-    if unknown := {*options.names} - {*SECTIONS, *CASES} | {*options.brokers} - {*available}:
+    options.is_breadth = "breadth" in options.names
+    if options.is_breadth and (len(options.names) > 1 or options.write) or options.only and not options.is_breadth:
+        parser.error("breadth takes no further names and no --write, and --only needs breadth")
+    if options.runs is None:
+        options.runs = 1 if options.is_breadth else 5
+    if unknown := {*options.names} - {*SECTIONS, *CASES, "breadth"} | {*options.brokers} - {*available}:
         parser.error(f"unknown section, case or broker: {', '.join(sorted(unknown))}")
     if not (options.runs >= 0 and 0.1 <= options.seconds <= 600 and options.queues >= 100):
         parser.error("--runs must be at least 0, --seconds from 0.1 to 600, and --queues at least 100")

@@ -20,6 +20,7 @@ class Setup(IntEnum):
     SHOVEL = 5
     MANY_QUEUES = 6
     ZONES = 7
+    ALL_PROTOCOLS = 8
 
 
 @dataclass(frozen=True)

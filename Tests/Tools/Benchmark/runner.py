@@ -44,10 +44,9 @@ class Runner:
         if run.failure or case.setup in (Setup.MANY_QUEUES, Setup.ZONES):
             self.clusters.stop(run.cluster)
         table_metrics = {row.figure for section in SECTIONS.values() for row in section.rows if row.case == case}
-        text = ", ".join(
+        text = f"FAILED: {run.failure}" if run.failure else ", ".join(
             f"{name} {format_number(value)}" for name, value in run.figures.items() if name in table_metrics)
-        print(f"{case.name:19}{run.broker:10}{time.monotonic() - began:5.1f} s  {text or 'FAILED: ' + run.failure}",
-              flush=True)
+        print(f"{case.name:28}{run.broker:10}{time.monotonic() - began:5.1f} s  {text}".rstrip(), flush=True)
 
     def keep_logs(self, run: Run) -> None:
         with open(f"{self.results.path}.log", "a") as file:

@@ -48,8 +48,8 @@ def proc_counter(processes: list[int], file: str, name: str) -> int:
 
 
 def cpu_seconds(processes: list[int]) -> float:
-    fields = (Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split() for process in processes)
-    return sum(int(one[11]) + int(one[12]) for one in fields) / os.sysconf("SC_CLK_TCK")
+    """Reads the clocks that clock_getcpuclockid(3) would name, because /proc counts only hundredths of a second."""
+    return sum(time.clock_gettime(~process << 3 | 2) for process in processes)
 
 
 def connections(process: int) -> list[tuple[int, int]]:
@@ -63,9 +63,9 @@ def connections(process: int) -> list[tuple[int, int]]:
             if f"socket:[{inode}]" in targets]
 
 
-def await_idle(processes: list[int], directory: Path) -> None:
-    """Waits up to 20 s until the brokers have finished the work left over from a run, and then syncs their files."""
-    for _ in range(100):
+def await_idle(processes: list[int], directory: Path, seconds: int = 20) -> None:
+    """Waits a while until the brokers have finished the work left over from a run, and then syncs their files."""
+    for _ in range(5 * seconds):
         before = cpu_seconds(processes)
         time.sleep(0.2)
         if cpu_seconds(processes) - before < 0.025:

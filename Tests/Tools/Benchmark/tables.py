@@ -101,6 +101,12 @@ def table(section: Section, results: Results, page_text: str = "") -> str:
     head = ["Median (range)", *(BROKERS[broker] for broker in brokers)]
     head += ["Lead over RabbitMQ"] if "rabbitmq" in brokers else []
     lines = [head, ["---"] * len(head), *(row_cells(row, brokers, results) for row in section.rows)]
+    return markdown(lines, series, page_text)
+
+
+def markdown(lines: list[list[str]], series: list[list[Run]], page_text: str = "") -> str:
+    """A table, followed by the conditions and the failures of its runs."""
+    runs = [run for one in series for run in one]
     failures = join_distinct((f"- `{run.case}` failed on {BROKERS[run.broker]}: {html.escape(run.failure, quote=False)}"
                          for run in runs if run.failure), "\n")
     text = "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
