@@ -73,6 +73,9 @@ package struct FaultPlan: Sendable {
         remainingKinds = first + self.kinds.filter { !first.contains($0) }.shuffled(using: &random)
     }
 
+    /// Whether the faults are meant for AMQP connections. Node faults alone also suit clients that the relay cannot see.
+    var needsClient: Bool { isDefault || kinds.allSatisfy { if case .connection = $0 { true } else { false } } }
+
     package mutating func next() -> RunFault {
         if remainingKinds.isEmpty { remainingKinds = kinds.shuffled(using: &random) }
         switch remainingKinds.removeFirst() {

@@ -38,7 +38,8 @@ package struct FaultSequence: Sendable {
     /// Runs until the task is cancelled. The caller has to heal a fault that is still in effect then.
     package consuming func run() async {
         do {
-            if plan.isDefault { try await awaitClient() }
+            // The first pause must not pass while the program starts, or the fault would hit its first handshake.
+            if plan.needsClient { try await awaitClient() }
             if plan.isDefault && calm == nil {
                 try await poll(for: Self.defaultPause) { $0.contains { $0.activity.firstMessage != nil } }
                 try await pause(seconds: 0.3)

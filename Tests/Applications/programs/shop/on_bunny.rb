@@ -4,24 +4,31 @@ require "bunny"
 $stdout.sync = true
 ROLE = ARGV[0]
 addresses = ENV["AMQP_URLS"].split(",").map { |url| url[/[\d.]+:\d+/] }
-connection = Bunny.new(addresses: addresses, heartbeat: 4, network_recovery_interval: 0.2, continuation_timeout: 3000,
-                       log_level: :fatal, log_file: $stderr).start
 recovering = false
-connection.before_recovery_attempt_starts { recovering = true }
-connection.after_recovery_completed { recovering = false }
-channel = connection.create_channel
-
-if ROLE.end_with?("acknowledges")
-  channel.prefetch(20)
-  channel.queue("orders", durable: true, arguments: { "x-queue-type" => "quorum", "x-delivery-limit" => -1 })
-         .subscribe(manual_ack: true, block: true) do |info, _, body|
-    puts body
-    channel.ack(info.delivery_tag) if ROLE == "acknowledges"
+begin
+  connection = Bunny.new(addresses: addresses, heartbeat: 4, network_recovery_interval: 0.2, continuation_timeout: 3000,
+                         log_level: :fatal, log_file: $stderr).start
+  connection.before_recovery_attempt_starts { recovering = true }
+  connection.after_recovery_completed { recovering = false }
+  channel = connection.create_channel
+  if ROLE.end_with?("acknowledges")
+    channel.prefetch(20)
+    channel.queue("orders", durable: true, arguments: { "x-queue-type" => "quorum", "x-delivery-limit" => -1 })
+           .subscribe(manual_ack: true) do |info, _, body|
+      puts body
+      channel.ack(info.delivery_tag) if ROLE == "acknowledges"
+    end
+  else
+    channel.confirm_select
   end
-  sleep
+rescue StandardError => error
+  # Bunny does not repeat a request that a fault has interrupted.
+  warn error.inspect
+  connection&.close rescue nil
+  retry
 end
+sleep if ROLE.end_with?("acknowledges")
 
-channel.confirm_select
 finish = Time.now + 15
 number = 0
 while Time.now < finish
