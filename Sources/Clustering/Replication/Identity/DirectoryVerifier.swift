@@ -119,8 +119,8 @@ package final class DirectoryVerifier {
     }
 
     /// Records that a peer cannot read an entry that this node does not have.
-    func noteRepairRequest(of group: GroupID, from peer: NodeID) {
-        logEnds.noteRepairRequest(of: group, from: peer, now: shard.now)
+    func noteRepairRequest(for index: LogIndex, of group: GroupID, from peer: NodeID) {
+        logEnds.noteRepairRequest(for: index, of: group, from: peer, now: shard.now)
     }
 
     func noteVoters(isListening: (NodeID) -> Bool, now: Instant) {
@@ -211,7 +211,8 @@ package final class DirectoryVerifier {
         case .outdated: return DirectoryWait(.outdated, for: missing)
         case .unverified, .recoveringCopy:
             return DirectoryWait(shard.configuration.verifiesEveryStart && !isCopy ? .everyStart : .copy, for: missing)
-        case .trusted where shard.trust.comparesLogs:
+        // Asking the workers pauses them. A damaged peer leads for a second at a time.
+        case .trusted where shard.trust.comparesLogs && shard.campaigns.lackedLeader(within: .seconds(2)):
             let hasLeaders = shard.campaigns.leaderlessGroups == 0
             let absent = hasLeaders ? [] : logEnds.peers.filter { !shard.reaches($0) && isAhead($0) }
             guard absent.isEmpty else { return DirectoryWait(.longerLog, for: absent.sorted()) }
@@ -233,12 +234,12 @@ package final class DirectoryVerifier {
         }
     }
 
-    /// The peers with a longer log that no replica can catch up with. They lead for moments, so the group may have a
-    /// leader.
+    /// The peers with a longer log that no replica can catch up with.
     private var damagedPeersAhead: [NodeID] {
         logEnds.peers.filter { peer in
             logEnds.damagedGroups(of: peer, now: shard.now).contains { group in
-                shard.replicas[group].map { logEnds.isAhead(peer, of: LogEnd(of: $0), group, in: shard) } ?? false
+                guard let replica = shard.replicas[group], replica.knownLeader ?? peer == peer else { return false }
+                return logEnds.isAhead(peer, of: LogEnd(of: replica), group, in: shard)
             }
         }
     }

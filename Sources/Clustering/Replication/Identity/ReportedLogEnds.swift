@@ -9,7 +9,7 @@ struct ReportedLogEnds {
     private var reports: [NodeID: (directoryID: StoreID?, epoch: EpochRange, ends: [GroupID: LogEnd])] = [:]
 
     /// When a peer began to ask for an entry that this node lacks, and when it last did.
-    private var repairRequests: [NodeID: [GroupID: (first: Instant, last: Instant)]] = [:]
+    private var repairRequests: [NodeID: [GroupID: (index: LogIndex, first: Instant, last: Instant)]] = [:]
 
     var peers: some Collection<NodeID> { reports.keys }
 
@@ -22,10 +22,12 @@ struct ReportedLogEnds {
     }
 
     /// A peer repeats its request several times a second, until some member has sent the entry.
-    mutating func noteRepairRequest(of group: GroupID, from peer: NodeID, now: Instant) {
+    mutating func noteRepairRequest(for index: LogIndex, of group: GroupID, from peer: NodeID, now: Instant) {
         guard reports[peer]?.ends[group] != nil else { return }
-        let earlier = repairRequests[peer]?[group].flatMap { now < $0.last + Self.repairTime ? $0.first : nil }
-        repairRequests[peer, default: [:]][group] = (earlier ?? now, now)
+        let earlier = repairRequests[peer]?[group].flatMap {
+            $0.index == index && now < $0.last + Self.repairTime ? $0.first : nil
+        }
+        repairRequests[peer, default: [:]][group] = (index, earlier ?? now, now)
     }
 
     /// The groups in which no member has been able to repair the peer's log.

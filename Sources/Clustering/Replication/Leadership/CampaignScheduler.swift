@@ -45,6 +45,8 @@ package final class CampaignScheduler {
     private var activeCampaigns = ActiveCampaigns()
     private var electionTime = ElectionTime()
     private var leaderless = LeaderlessGroups()
+    /// When a group last found a leader.
+    private var lastLeaderless = Instant.zero
 
     init(_ shard: any CampaignSchedulerHost) {
         self.shard = shard
@@ -339,8 +341,11 @@ package final class CampaignScheduler {
     func countGroup(isLeaderless: Bool) {
         if !shard.isMain { shard.requests.append(.leaderless(isLeaderless)) }
         if isLeaderless { return leaderless.add(at: shard.now) }
+        lastLeaderless = shard.now
         recordFailoverEnd(leaderless.remove(at: shard.now))
     }
+
+    func lackedLeader(within time: Interval) -> Bool { leaderlessGroups > 0 || shard.now < lastLeaderless + time }
 
     /// Counts a shard that begins or ends delivering a failure, a reconnection or a start to its idle replicas.
     func countShard(isRecovering: Bool) {

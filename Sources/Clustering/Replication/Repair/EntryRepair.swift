@@ -235,8 +235,10 @@ package final class EntryRepair {
             return requestedEntries
         }
         guard let replica = shard.replicas[group], shard.replicatesTo(node, replica) else { return }
-        if requestedEntries.contains(where: { $0 > replica.raft.commit && replica.locations[$0]?.term != $1 }) {
-            shard.verifier.noteRepairRequest(of: group, from: node)
+        if let (index, _) = requestedEntries.first(where: {
+            $0 > replica.raft.commit && replica.locations[$0]?.term != $1
+        }) {
+            shard.verifier.noteRepairRequest(for: index, of: group, from: node)
         }
         // Offer a snapshot if a requested entry has been compacted away.
         let base = replica.locations.base
