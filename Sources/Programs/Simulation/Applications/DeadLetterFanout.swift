@@ -17,6 +17,10 @@ final class DeadLetterFanout {
 
     init(_ tenant: Tenant) {
         self.tenant = tenant
+        // See the limit on gaps in docs/reference/limits.md.
+        audit.inbox.mayGetTwice = { [unowned tenant, name = audit.inbox.name] message in
+            tenant.queue(name).flatMap { tenant.forgottenMessages[$0.group]?.contains(message) } ?? false
+        }
     }
 
     var declarations: [Method] {

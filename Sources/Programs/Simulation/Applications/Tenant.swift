@@ -15,6 +15,8 @@ final class Tenant {
     private var messages: [GroupID: [Position: UInt64]] = [:]
     /// The queues whose spool (hinted handoff) has lost its writer. They may get messages twice, and out of order.
     private(set) var replayedQueues: Set<GroupID> = []
+    /// The messages that a queue had stored when a memory alarm made it forget which dead letters it has.
+    private(set) var forgottenMessages: [GroupID: Set<UInt64>] = [:]
     private var declaredAt: LogIndex?
     private var declaringChannel: SimulatedChannel?
 
@@ -72,6 +74,9 @@ final class Tenant {
         guard machines[entry.group]?.apply(entry, into: &effects) != nil else { return false }
         simulation.trace.log("\(entry.group) of the applications, \(entry.index): \(entry.commands)")
         guard entry.header.kind == .commands else { return true }
+        for case .forgetGaps in entry.commands {
+            forgottenMessages[entry.group] = Set((messages[entry.group] ?? [:]).values)
+        }
         let table = MessageTable(entry)
         for ordinal in 0..<table.count {
             let stamp = table[ordinal].flatMap { location in
