@@ -125,17 +125,19 @@ extension Topology {
     ///
     /// - Parameters:
     ///   - headers: looks up a message header; called only for exchanges that route by headers.
+    ///   - headerNames: lists the names for which `headers` has a value.
     ///   - properties: looks up a message property; called only for exchanges that hash one.
     /// - Returns: false if the exchange or the virtual host no longer exists.
     @discardableResult
     package func route(
         _ exchange: ExchangeRef, in vhost: VirtualHostRef, key: UnsafeRawBufferPointer,
         into buffer: inout RouteBuffer, headers: (String) -> TopologyValue? = { _ in nil },
-        properties: (HashedProperty) -> TopologyValue? = { _ in nil }
+        headerNames: () -> [String] = { [] }, properties: (HashedProperty) -> TopologyValue? = { _ in nil }
     ) -> Bool {
         let localNode = buffer.node
         return routing.route(
-            exchange, in: vhost, key: key, into: &buffer, headers: headers, properties: properties,
+            exchange, in: vhost, key: key, into: &buffer, headers: headers, headerNames: headerNames,
+            properties: properties,
             isLocal: { queue(group: $0)?.preferredLeader == localNode })
     }
 }

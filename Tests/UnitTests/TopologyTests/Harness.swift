@@ -100,7 +100,8 @@ struct Harness {
         else { return nil }
         let exists = Bytes(key).withUnsafeBytes {
             topology.route(
-                ref, in: vhost, key: $0, into: &buffer, headers: { headers[$0] }, properties: { properties[$0] })
+                ref, in: vhost, key: $0, into: &buffer, headers: { headers[$0] }, headerNames: { Array(headers.keys) },
+                properties: { properties[$0] })
         }
         guard exists else { return nil }
         return buffer.targets.map { topology.queue(group: $0)?.name ?? "gone" }

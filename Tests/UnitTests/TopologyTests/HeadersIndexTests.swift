@@ -28,6 +28,23 @@ import Topology
         #expect(lookups < 10)
     }
 
+    @Test func aMessageIsNotSearchedForEveryBoundHeaderName() throws {
+        var harness = Harness.bootstrapped()
+        for name in ["mine", "others"] { harness.declareQueue(name) }
+        for number in 0..<2_000 {
+            harness.bind("amq.headers", .queue(number == 42 ? "mine" : "others"), "", ["tenant\(number)": .bool(true)])
+        }
+        let topology = harness.topology
+        let vhost = try #require(topology.virtualHostRef("/"))
+        let exchange = try #require(Bytes("amq.headers").withUnsafeBytes { topology.exchangeRef($0, in: vhost) })
+        var buffer = RouteBuffer()
+        topology.route(
+            exchange, in: vhost, key: UnsafeRawBufferPointer(start: nil, count: 0), into: &buffer,
+            headers: { $0 == "tenant42" ? .bool(true) : nil }, headerNames: { ["other", "tenant42", "tenant42"] })
+        #expect(buffer.targets.map { topology.queue(group: $0)?.name } == ["mine"])
+        #expect(buffer.work < 10)
+    }
+
     @Test func valuesThatMatchAcrossTypesAreFound() {
         let pairs: [(TopologyValue, TopologyValue)] = [(.string("a"), .bytes(Bytes("a"))), (.int(7), .timestamp(7))]
         for (bound, sent) in pairs + pairs.map({ ($1, $0) }) + [(.void, .int(1)), (.void, .void)] {

@@ -40,7 +40,7 @@ extension GatewayLoop {
     ///   - access: the client whose permissions are checked. Nil when the broker itself publishes, which may also use
     ///     internal exchanges.
     ///   - isBridged: set by the bridge itself, which knows whether it has subscribers for the message.
-    ///   - headers: looks up a header of the message; called only for exchanges that route by headers.
+    ///   - headers: the message's headers; called only for exchanges that route by headers.
     ///   - properties: the message's properties; called only for selectors, and for exchanges that hash one.
     ///   - amqp10: the message's sections, if it has that format. Selectors then read them instead of `properties`.
     /// - Throws: when the exchange does not exist, or `access` may not publish to it with these keys.
@@ -48,7 +48,7 @@ extension GatewayLoop {
         to exchangeName: String, in vhost: String, key: UnsafeRawBufferPointer, otherKeys: [Bytes] = [],
         checking access: Access?, isBridged: Bool? = nil, amqp10: UnsafeRawBufferPointer? = nil,
         keeping decisions: [RouteDecision] = [],
-        headers: (String) -> FieldValue?, properties: () -> BasicProperties?
+        headers: () -> FieldTable?, properties: () -> BasicProperties?
     ) throws(Refusal) -> Routing {
         let topology = node.topology
         var name = topology.normalizedName(exchange: exchangeName, vhost: vhost)
@@ -86,12 +86,14 @@ extension GatewayLoop {
         }
         func route() {
             _ = topology.route(
-                exchange, in: vhostRef, key: key, into: &buffer, headers: { headers($0).map { TopologyValue($0) } },
+                exchange, in: vhostRef, key: key, into: &buffer, headers: { headers()?[$0].map { TopologyValue($0) } },
+                headerNames: { headers()?.fields.map(\.name) ?? [] },
                 properties: { properties()?[$0] })
         }
         route()
         let asksBridge = isBridged == nil && buffer.reachedBridgedExchange
-        let subscribers = (asksBridge ? bridge?.subscribers(for: key, headers: headers, in: vhost) : nil) ?? .absent
+        let subscribers =
+            (asksBridge ? bridge?.subscribers(for: key, headers: { headers()?[$0] }, in: vhost) : nil) ?? .absent
         if subscribers == .present {
             buffer.isBridged = true
             if buffer.dependsOnBridge { route() }
@@ -150,7 +152,7 @@ extension GatewayLoop {
         key.withUnsafeBytes { key in
             try? route(
                 to: exchange, in: vhost, key: key, otherKeys: otherKeys, checking: nil, keeping: decisions,
-                headers: { properties().headers?[$0] }, properties: properties)
+                headers: { properties().headers }, properties: properties)
         }
     }
 }

@@ -57,7 +57,7 @@ package final class PooledPublisher {
             routing = try key.withUnsafeBytes { key throws(Refusal) in
                 try gateway.route(
                     to: exchange, in: vhost, key: key, checking: connection?.access, isBridged: hasSubscribers,
-                    headers: { properties().headers?[$0] }, properties: properties)
+                    headers: { properties().headers }, properties: properties)
             }
         } catch {
             guard case .notFound = error else { throw error }

@@ -47,7 +47,7 @@ extension Publisher {
             try gateway.route(
                 to: String(decoding: exchange, as: UTF8.self), in: vhost, key: key, otherKeys: extraKeys,
                 checking: access, amqp10: isAMQP10 ? body : nil,
-                headers: { (isAMQP10 ? properties()?.headers : headers)?[$0] }, properties: properties)
+                headers: { isAMQP10 ? properties()?.headers : headers }, properties: properties)
         }
         gateway.flushing.workBudget.charge(routing.work + (head.count + routing.queues.count) / 64)
         var queues = routing.queues

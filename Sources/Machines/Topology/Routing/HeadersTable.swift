@@ -133,14 +133,20 @@ struct HeadersTable: Sendable {
     }
 
     /// Appends the matching destinations to the buffer. Queues may be repeated.
-    func match(_ headers: (String) -> TopologyValue?, into buffer: inout RouteBuffer) {
+    func match(_ headers: (String) -> TopologyValue?, names: () -> [String], into buffer: inout RouteBuffer) {
         let firstPending = buffer.pending.count
         append(matchAllSlots, headers, &buffer)
-        buffer.work += columns.count
-        for column in columns.values {
-            guard let value = headers(column.name)?.indexKey else { continue }
+        func search(_ column: Column?) {
+            buffer.work += 1
+            guard let column, let value = headers(column.name)?.indexKey else { return }
             if let rowSlots = column.slots[value] { append(rowSlots, headers, &buffer) }
             if value != .void, let rowSlots = column.slots[.void] { append(rowSlots, headers, &buffer) }
+        }
+        // Looking up a few names in the message costs less than hashing all of its own.
+        if columns.count <= 8 {
+            for column in columns.values { search(column) }
+        } else {
+            for name in Set(names().map { Bytes($0) }) { search(columns[name]) }
         }
         // Set order differs between runs, but exchanges must be visited in a deterministic order.
         buffer.pending[firstPending...].sort()

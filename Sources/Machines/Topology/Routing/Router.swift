@@ -184,13 +184,16 @@ extension Router {
     /// Fills `buffer.targets`, which must be empty. Returns false if the exchange no longer exists.
     func route(
         _ ref: ExchangeRef, key: UnsafeRawBufferPointer, into buffer: inout RouteBuffer,
-        headers: (String) -> TopologyValue?, properties: (HashedProperty) -> TopologyValue?,
+        headers: (String) -> TopologyValue?, headerNames: () -> [String],
+        properties: (HashedProperty) -> TopologyValue?,
         isLocal: (GroupID) -> Bool
     ) -> Bool {
         guard Int(ref.slot) < exchanges.count, exchanges[Int(ref.slot)].serial == ref.serial else { return false }
-        let isUnique = visit(exchanges[Int(ref.slot)], key, &buffer, headers, properties, isLocal)
+        let isUnique = visit(exchanges[Int(ref.slot)], key, &buffer, headers, headerNames, properties, isLocal)
         if buffer.pending.isEmpty && isUnique { return true }
-        if !buffer.pending.isEmpty { visitPending(from: ref.slot, key, &buffer, headers, properties, isLocal) }
+        if !buffer.pending.isEmpty {
+            visitPending(from: ref.slot, key, &buffer, headers, headerNames, properties, isLocal)
+        }
         RouteBuffer.sortUnique(&buffer.targets)
         return true
     }
@@ -198,7 +201,8 @@ extension Router {
     /// Visits the exchanges reached from `origin`, each once, so that a cycle of bindings ends.
     private func visitPending(
         from origin: UInt32, _ key: UnsafeRawBufferPointer, _ buffer: inout RouteBuffer,
-        _ headers: (String) -> TopologyValue?, _ properties: (HashedProperty) -> TopologyValue?,
+        _ headers: (String) -> TopologyValue?, _ headerNames: () -> [String],
+        _ properties: (HashedProperty) -> TopologyValue?,
         _ isLocal: (GroupID) -> Bool
     ) {
         var seen = [Bool](repeating: false, count: exchanges.count)
@@ -210,7 +214,7 @@ extension Router {
             buffer.work += 1
             if seen[slot] { continue }
             seen[slot] = true
-            _ = visit(exchanges[slot], key, &buffer, headers, properties, isLocal)
+            _ = visit(exchanges[slot], key, &buffer, headers, headerNames, properties, isLocal)
         }
     }
 
@@ -218,7 +222,8 @@ extension Router {
     /// the appended queues are known to be sorted and without repetition.
     private func visit(
         _ exchange: Exchange, _ key: UnsafeRawBufferPointer, _ buffer: inout RouteBuffer,
-        _ headers: (String) -> TopologyValue?, _ properties: (HashedProperty) -> TopologyValue?,
+        _ headers: (String) -> TopologyValue?, _ headerNames: () -> [String],
+        _ properties: (HashedProperty) -> TopologyValue?,
         _ isLocal: (GroupID) -> Bool
     ) -> Bool {
         let targets = buffer.targets.count
@@ -245,7 +250,7 @@ extension Router {
             isUnique = buffer.targets.count - targets < 2
         case .headers(let rows):
             buffer.dependsOnHeaders = true
-            rows.match(headers, into: &buffer)
+            rows.match(headers, names: headerNames, into: &buffer)
             isUnique = buffer.targets.count - targets < 2
         case .singleChoice(let table):
             buffer.work += table.work

@@ -38,13 +38,14 @@ struct Routing: Sendable {
 
     func route(
         _ exchange: ExchangeRef, in vhost: VirtualHostRef, key: UnsafeRawBufferPointer,
-        into buffer: inout RouteBuffer, headers: (String) -> TopologyValue?,
+        into buffer: inout RouteBuffer, headers: (String) -> TopologyValue?, headerNames: () -> [String],
         properties: (HashedProperty) -> TopologyValue?, isLocal: (GroupID) -> Bool
     ) -> Bool {
         buffer.removeAll()
         guard let router = router(vhost) else { return false }
         return router.route(
-            exchange, key: key, into: &buffer, headers: headers, properties: properties, isLocal: isLocal)
+            exchange, key: key, into: &buffer, headers: headers, headerNames: headerNames, properties: properties,
+            isLocal: isLocal)
     }
 
     @inline(__always)
