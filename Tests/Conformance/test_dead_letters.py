@@ -73,6 +73,21 @@ def test_nack_without_requeue_dead_letters_several_in_order(channel, queue, lett
     assert bodies(take(channel, letters, 3)) == [b"1", b"2", b"3"]
 
 
+def test_dead_letters_of_one_run_keep_their_own_keys_and_properties(channel, queue, letters, exchange, publish):
+    name = queue(dead_letter_exchange=exchange("topic", (letters, "#")))
+    source = exchange("topic", (name, "#"))
+    sent = [("a", None, 1), ("a", None, None), ("a", "60000", 2), ("b", "60000", 2), ("b", "70000", 3), ("b", None, 3)]
+    for number, (key, expiration, priority) in enumerate(sent):
+        publish(key, b"x" * number, exchange=source, expiration=expiration, priority=priority, headers={"n": number})
+    tags = [get(channel, name).tag for _ in sent]
+    channel.basic_nack(tags[-1], multiple=True, requeue=False)
+    for message in take(channel, letters, len(sent)):
+        key, expiration, priority = sent[message.headers["n"]]
+        more = {"original-expiration": expiration} if expiration else {}
+        assert (len(message.body), message.key, message.properties.priority) == (message.headers["n"], key, priority)
+        assert deaths(message) == [death(name, "rejected", source, [key], **more)]
+
+
 def test_a_dead_letter_keeps_its_key_unless_told(channel, queue, letters, exchange, publish):
     dead = exchange("topic", (letters, "#"))
     name = queue(dead_letter_exchange=dead)

@@ -54,26 +54,20 @@ extension PropertyScan {
         writer.write(UnsafeRawBufferPointer(rebasing: raw[headers.upperBound...]))
     }
 
-    /// Appends the scanned properties with these headers set, and without a time to live.
-    public func write(
-        _ raw: UnsafeRawBufferPointer, settingHeaders table: FieldTable, intoDeadLetter writer: inout ByteWriter
-    ) {
-        write(raw, settingHeaders: table, keepsExpiration: false, into: &writer)
-    }
-
     /// Appends the scanned properties with these headers set.
     package func write(
-        _ raw: UnsafeRawBufferPointer, settingHeaders table: FieldTable, keepsExpiration: Bool,
+        _ raw: UnsafeRawBufferPointer, setting added: EncodedHeaders, keepsExpiration: Bool,
         into writer: inout ByteWriter
     ) {
-        writer.reserve(raw.count + 512)
+        writer.reserve(raw.count + added.fields.count + 4)
         writer.writeBigEndian(flags.union(.headers).subtracting(keepsExpiration ? [] : .expiration).rawValue)
         writer.write(UnsafeRawBufferPointer(rebasing: raw[2..<headersPosition]))
         let start = writer.count
         writer.writeBigEndian(UInt32(0))
-        let names = table.fields.map { Bytes($0.name) }
-        copyFields(of: raw, into: &writer) { name in names.contains { $0.withUnsafeBytes { $0.elementsEqual(name) } } }
-        writer.writeFields(table)
+        copyFields(of: raw, into: &writer) { name in
+            added.names.contains { $0.count == name.count && $0.withUnsafeBytes { $0.elementsEqual(name) } }
+        }
+        writer.write(added.fields)
         writer.overwriteBigEndian(at: start, with: UInt32(writer.count - start - 4))
         let rest = flags.contains(.headers) ? headers.upperBound : headersPosition
         guard flags.contains(.expiration), !keepsExpiration else {
@@ -111,4 +105,16 @@ extension PropertyScan {
 extension StaticString {
     /// The UTF-8 bytes, without copying.
     package var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: utf8Start, count: utf8CodeUnitCount) }
+}
+
+/// Headers that are encoded once, and set in many messages.
+package struct EncodedHeaders {
+    fileprivate let names: [Bytes]
+    fileprivate let fields: Bytes
+
+    package init(_ table: FieldTable) {
+        var writer = ByteWriter()
+        writer.writeFields(table)
+        (names, fields) = (table.fields.map { Bytes($0.name) }, writer.take())
+    }
 }

@@ -86,7 +86,9 @@ private enum AMQPInput {
         let changed = encoded { scan.write(raw, settingHeaders: [("x-delivery-count", 3)], into: &$0) }
         let count = changed.withUnsafeBytes { try? BasicProperties(decoding: $0).headers?["x-delivery-count"] }
         promise(count == .int64(3), "a header that is set is there")
-        let letter = encoded { scan.write(raw, settingHeaders: ["x-death": .array([])], intoDeadLetter: &$0) }
+        let letter = encoded {
+            scan.write(raw, setting: EncodedHeaders(["x-death": .array([])]), keepsExpiration: false, into: &$0)
+        }
         var expected = decoded
         expected.expiration = nil
         expected.headers = nil

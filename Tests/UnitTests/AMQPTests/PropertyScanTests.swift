@@ -139,7 +139,9 @@ import Testing
         try scan(all) { scan, buffer in
             let shorter = written { scan.write(buffer, removingHeaders: ["x-death"], into: &$0) }
             #expect(shorter == rawProperties("2180", [fields[0], fields[2]], "0131 01ff"))
-            let deadLetter = written { scan.write(buffer, settingHeaders: ["x-death": true], intoDeadLetter: &$0) }
+            let deadLetter = written {
+                scan.write(buffer, setting: EncodedHeaders(["x-death": true]), keepsExpiration: false, into: &$0)
+            }
             #expect(deadLetter == rawProperties("2080", [fields[0], fields[2], names[1] + bytes("7401")], "01ff"))
         }
     }

@@ -11,7 +11,7 @@ struct DeadLetter {
     var time: UInt64
     /// The properties including the death headers, for exchanges that route by headers.
     private(set) var properties: BasicProperties
-    private var brokerHeaders = FieldTable()
+    private(set) var brokerHeaders = FieldTable()
     /// The routing keys that the message was published with, including those of its `CC` header.
     private let keys: [Bytes]
     private let bccKeys: [Bytes]
@@ -47,14 +47,6 @@ struct DeadLetter {
         for (name, count) in envelope.countHeaders(deliveryRecord, adding: last) {
             set(name.description, .int64(count))
         }
-    }
-
-    /// Encodes the property flags and list. Properties that the broker does not change keep the publisher's encoding.
-    func encodedProperties(from envelope: MessageView) -> Bytes {
-        guard let scan = try? PropertyScan(envelope.properties) else { return properties.encoded() }
-        var writer = ByteWriter()
-        scan.write(envelope.properties, settingHeaders: brokerHeaders, intoDeadLetter: &writer)
-        return writer.take()
     }
 
     func routingProperties(of envelope: MessageView) -> BasicProperties {

@@ -41,6 +41,7 @@ final class DeadLetterPublisher {
     /// The number of dead letters that may be routed before the next break; 0 during a break.
     private var routingAllowance = DeadLetterPublisher.routingBatchSize
     private var isRouting = false
+    private var lastRouted: OutgoingDeadLetter?
     private var lastSweep = Instant.zero
     private var nextCycleWarning = Instant.zero
     private var nextUnreadableWarning = Instant.zero
@@ -133,7 +134,8 @@ final class DeadLetterPublisher {
         guard let record = gateway.node.topology.queue(group: source.handle.group) else { return noteUnknownRoute(id) }
         let deadLetter: OutgoingDeadLetter
         do throws(OutgoingDeadLetter.Failure) {
-            deadLetter = try OutgoingDeadLetter(existing, of: record, on: gateway)
+            deadLetter = try OutgoingDeadLetter(existing, of: record, after: lastRouted, on: gateway)
+            lastRouted = deadLetter
         } catch {
             switch error {
             case .noExchange: return endAfterAnswers(id)

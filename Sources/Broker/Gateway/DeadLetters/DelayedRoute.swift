@@ -176,7 +176,7 @@ extension DelayedRoute {
         if let route {
             var table = FieldTable()
             table[header.description] = .bytes(route)
-            scan.write(view.properties, settingHeaders: table, keepsExpiration: true, into: &properties)
+            scan.write(view.properties, setting: EncodedHeaders(table), keepsExpiration: true, into: &properties)
         } else {
             scan.write(view.properties, removingHeaders: CollectionOfOne(header), into: &properties)
         }

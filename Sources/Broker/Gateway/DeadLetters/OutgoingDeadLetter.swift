@@ -13,9 +13,25 @@ struct OutgoingDeadLetter {
         case nameTooLong
     }
 
+    /// All that the route and the death headers of a message depend on, if it has no history and no further keys.
+    fileprivate struct Origin: Equatable {
+        let queue: GroupID
+        let topologyGeneration: UInt64
+        let routeCacheGeneration: UInt64
+        let seconds: UInt64
+        let deliveryRecord: DeliveryRecord
+        let format: MessageFormat
+        let exchange: Bytes
+        let routingKey: Bytes
+        let expiration: Bytes
+    }
+
     let keys: [Bytes]
     private(set) var route = DeadLetterTargets()
-    let routed: RoutedDeadLetter
+    private(set) var routed: RoutedDeadLetter
+    /// Nil unless the next dead letter of the same origin can share the route and the death headers.
+    private var origin: Origin?
+    private var deathHeaders: EncodedHeaders?
     private(set) var usesDefaultExchange = false
     private(set) var lacksExchange = false
     /// Whether the queue's owner has asked to drop dead letters that nobody takes.
@@ -24,11 +40,22 @@ struct OutgoingDeadLetter {
     private var reason: DeathReason?
     private(set) var trace: String?
 
-    init(_ deadLetter: UnsettledDeadLetter, of queue: QueueRecord, on gateway: GatewayLoop) throws(Failure) {
+    /// - Parameter previous: the last dead letter. Messages mostly die in runs, which share most of this work.
+    init(
+        _ deadLetter: UnsettledDeadLetter, of queue: QueueRecord, after previous: OutgoingDeadLetter?,
+        on gateway: GatewayLoop
+    ) throws(Failure) {
         self = try deadLetter.message.withUnsafeBytes { buffer throws(Failure) in
             guard let envelope = try? MessageView(buffer) else { throw .unreadable }
             if queue.isDelayQueue { return try OutgoingDeadLetter(due: envelope, in: queue.vhost, gateway) }
-            return try OutgoingDeadLetter(dead: envelope, deadLetter.deliveryRecord, in: queue, gateway)
+            guard let scan = try? PropertyScan(envelope.properties) else { throw .unreadable }
+            let origin = Origin(of: envelope, scan, deadLetter.deliveryRecord, in: queue, gateway)
+            var outgoing =
+                if let previous, origin != nil, origin == previous.origin { previous } else {
+                    try OutgoingDeadLetter(dead: envelope, deadLetter.deliveryRecord, in: queue, origin, gateway)
+                }
+            outgoing.setProperties(of: envelope, scan)
+            return outgoing
         }
     }
 
@@ -44,8 +71,26 @@ struct OutgoingDeadLetter {
         }
     }
 
+    /// Puts the message's own properties, with the death headers, behind the address.
+    private mutating func setProperties(of envelope: MessageView, _ scan: PropertyScan) {
+        var head = EnvelopeHead()
+        var properties = ByteWriter()
+        head.restore(routed.head[0..<routed.addressEnd], addressEnd: routed.addressEnd)
+        if let deathHeaders {
+            scan.write(envelope.properties, setting: deathHeaders, keepsExpiration: false, into: &properties)
+        }
+        properties.withUnsafeBytes { head.finish(properties: $0) }
+        routed = RoutedDeadLetter(
+            head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
+            bodyLength: envelope.body.count, priority: scan.flags.contains(.priority) ? scan.priority : nil,
+            historyQueues: routed.historyQueues)
+        trace = envelope.trace
+    }
+
+    /// `setProperties` completes the result.
     private init(
-        dead envelope: MessageView, _ deliveryRecord: DeliveryRecord, in queue: QueueRecord, _ gateway: GatewayLoop
+        dead envelope: MessageView, _ deliveryRecord: DeliveryRecord, in queue: QueueRecord, _ origin: Origin?,
+        _ gateway: GatewayLoop
     )
         throws(Failure)
     {
@@ -74,12 +119,12 @@ struct OutgoingDeadLetter {
                     extraRoutingKeys: extraRoutingKeys, format: envelope.format)
             }
         }
-        deadLetter.encodedProperties(from: envelope).withUnsafeBytes { head.finish(properties: $0) }
+        deathHeaders = EncodedHeaders(deadLetter.brokerHeaders)
+        self.origin = routing?.isCacheable == true ? origin : nil
         self.keys = keys
         routed = RoutedDeadLetter(
             head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
-            bodyLength: envelope.body.count, priority: deadLetter.properties.priority,
-            historyQueues: routing?.historyQueues ?? [])
+            bodyLength: 0, priority: nil, historyQueues: routing?.historyQueues ?? [])
         if let routing { route = DeadLetterTargets(routing, of: deadLetter, in: topology) }
         usesDefaultExchange = exchange.isEmpty
         lacksExchange = routing == nil && topology.exchange(exchange, vhost: queue.vhost) == nil
@@ -87,7 +132,6 @@ struct OutgoingDeadLetter {
         isAtMostOnce =
             arguments["dead-letter-strategy"] == .string("at-most-once") || gateway.planted(.dropsUnroutableJobs)
         self.reason = reason
-        trace = envelope.trace
     }
 
     private init(due envelope: MessageView, in vhost: String, _ gateway: GatewayLoop) throws(Failure) {
@@ -114,6 +158,28 @@ struct OutgoingDeadLetter {
             expiration: try? scan.expirationMilliseconds(in: envelope.properties),
             publishingID: delayedRoute.publishingID,
             isDeadLetter: false)
+    }
+}
+
+extension OutgoingDeadLetter.Origin {
+    private static let historyHeaders: [StaticString] = [
+        "CC", "x-death", "x-first-death-exchange", "x-first-death-queue", "x-first-death-reason",
+    ]
+
+    fileprivate init?(
+        of envelope: MessageView, _ scan: PropertyScan, _ deliveryRecord: DeliveryRecord, in queue: QueueRecord,
+        _ gateway: GatewayLoop
+    ) {
+        guard envelope.deaths == 0, envelope.extraRoutingKeys == nil,
+            Self.historyHeaders.allSatisfy({ envelope.header($0) == nil })
+        else { return nil }
+        let expiration = UnsafeRawBufferPointer(rebasing: envelope.properties[scan.expiration])
+        self.init(
+            queue: queue.group, topologyGeneration: gateway.node.topology.generation,
+            routeCacheGeneration: gateway.topologyGeneration,
+            seconds: gateway.node.wallTime.milliseconds / 1_000, deliveryRecord: deliveryRecord,
+            format: envelope.format, exchange: Bytes(copying: envelope.exchange),
+            routingKey: Bytes(copying: envelope.routingKey), expiration: Bytes(copying: expiration))
     }
 }
 
