@@ -1,6 +1,7 @@
 #ifndef WARREN_CPLATFORM_H
 #define WARREN_CPLATFORM_H
 
+#include <pthread.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/uio.h>
@@ -79,6 +80,17 @@ uint64_t warren_monotonic_nanoseconds(void);
 
 /// How late the calling thread's timed waits may end; Linux has 50 µs unless told otherwise.
 void warren_set_timer_slack(uint64_t nanoseconds);
+
+/// A condition variable for one lock. glibc's marks its mutex as contended, so each wake-up costs a further system call.
+typedef struct {
+    uint32_t signals, waiters;
+} warren_condition;
+
+/// Unlocks `mutex`, and waits until a signal or for at most `nanoseconds`. It may return early, and locks it again.
+void warren_condition_wait(warren_condition *_Nonnull condition, pthread_mutex_t *_Nonnull mutex, uint64_t nanoseconds);
+
+/// Wakes one waiting thread. The caller need not hold the lock.
+void warren_condition_signal(warren_condition *_Nonnull condition);
 
 /// Names the calling thread, for debuggers and `top`; at most 15 bytes are used.
 void warren_set_thread_name(const char *_Nonnull name);

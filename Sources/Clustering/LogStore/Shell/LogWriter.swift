@@ -196,7 +196,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         monitor.withLock {
             while case let time = core.nextRound(for: input), time > .zero, time > .now {
                 wakeBytes = core.wakeThresholdBytes(for: input)
-                if time < .distantFuture { monitor.wait(until: time) } else { monitor.wait() }
+                monitor.wait(until: time)
             }
             wakeBytes = .max
             return input.take()

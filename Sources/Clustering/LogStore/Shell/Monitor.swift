@@ -5,22 +5,16 @@ import Primitives
 /// A mutex and one condition, with waits against the monotonic clock.
 final class Monitor: @unchecked Sendable {
     private let mutex = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
-    private let condition = UnsafeMutablePointer<pthread_cond_t>.allocate(capacity: 1)
+    private let condition = UnsafeMutablePointer<warren_condition>.allocate(capacity: 1)
 
     init() {
         mutex.initialize(to: pthread_mutex_t())
-        condition.initialize(to: pthread_cond_t())
-        var attributes = pthread_condattr_t()
-        var result = pthread_condattr_init(&attributes)
-        result |= pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC)
-        result |= pthread_cond_init(condition, &attributes)
-        result |= pthread_condattr_destroy(&attributes)
-        result |= pthread_mutex_init(mutex, nil)
+        condition.initialize(to: warren_condition())
+        let result = pthread_mutex_init(mutex, nil)
         precondition(result == 0, "no monitor")
     }
 
     deinit {
-        pthread_cond_destroy(condition)
         pthread_mutex_destroy(mutex)
         condition.deallocate()
         mutex.deallocate()
@@ -42,22 +36,13 @@ final class Monitor: @unchecked Sendable {
         return body()
     }
 
-    /// Waits for a signal; the caller holds the lock and checks its condition again.
-    func wait() { pthread_cond_wait(condition, mutex) }
-
-    /// Like `wait()`, but returns at `deadline` at the latest.
-    func wait(until deadline: Instant) {
-        // A condition cannot use the clock of `Instant`, which is ahead of its own after a suspend.
-        var time = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &time)
-        let nanoseconds = UInt64(time.tv_nsec) + min((deadline - .now).nanoseconds, 1 << 62)
-        time.tv_sec += Int(nanoseconds / 1_000_000_000)
-        time.tv_nsec = Int(nanoseconds % 1_000_000_000)
-        pthread_cond_timedwait(condition, mutex, &time)
+    /// Waits for a signal, or until `deadline`. The caller holds the lock, and checks its condition again.
+    func wait(until deadline: Instant = .distantFuture) {
+        warren_condition_wait(condition, mutex, min((deadline - .now).nanoseconds, 1 << 62))
     }
 
     /// Wakes one waiting thread.
-    func signal() { pthread_cond_signal(condition) }
+    func signal() { warren_condition_signal(condition) }
 }
 
 /// A POSIX thread that runs `body` once.
