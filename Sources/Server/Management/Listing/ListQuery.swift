@@ -98,10 +98,8 @@ package struct ListQuery: Sendable {
     /// - Throws: 400 for a page out of range.
     package func apply(_ items: [some Encodable]) throws -> JSON {
         func encode(_ indexes: some Collection<Int>, only paths: [[String]]) throws -> [JSON] {
-            if let items = items as? [JSON] { return indexes.map { items[$0] } }
-            guard !paths.isEmpty else { return try JSON(of: indexes.map { items[$0] }).array ?? [] }
-            let members = Set(paths.compactMap(\.first))
-            return try JSON(of: indexes.map { Projection(value: items[$0], members: members) }).array ?? []
+            if let items = items as? [JSON] { return indexes.map { items[$0].narrowed(to: paths) } }
+            return try JSON.rows(of: indexes.map { items[$0] }, columns: paths)
         }
         var order = Array(items.indices)
         if sortFields.isEmpty && page?.name == nil {
@@ -113,7 +111,6 @@ package struct ListQuery: Sendable {
             order = sorted(order, name: name) { keys[$0][path: $1] }
         }
         let pageItems = try encode(order[page?.range(of: order.count) ?? order.indices], only: columns)
-            .map { $0.narrowed(to: columns) }
         return page?.answer(pageItems, found: order.count, of: items.count).json ?? .array(pageItems)
     }
 
@@ -180,6 +177,14 @@ extension JSON {
     /// The value at a path of nested keys; null if there is none.
     subscript(path path: some Collection<String>) -> JSON {
         path.reduce(self) { value, key in value[key] ?? .null }
+    }
+
+    /// Encodes only the fields at these paths of each item, or all fields if `columns` is empty.
+    static func rows(of items: [some Encodable], columns: [[String]]) throws -> [JSON] {
+        guard !columns.isEmpty else { return try JSON(of: items).array ?? [] }
+        let members = Set(columns.compactMap(\.first))
+        let rows = try JSON(of: items.map { Projection(value: $0, members: members) }).array ?? []
+        return rows.map { $0.narrowed(to: columns) }
     }
 
     /// Keeps only the fields at these paths, or all fields if `columns` is empty.

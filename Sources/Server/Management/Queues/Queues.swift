@@ -89,7 +89,7 @@ struct Queues {
             let queues = try await reader.describe(selection.records(of: batch))
             let array =
                 columns.isEmpty
-                ? try encoder.encode(queues) : try encoder.encode(queues.map { try JSON(of: $0).narrowed(to: columns) })
+                ? try encoder.encode(queues) : try encoder.encode(JSON.rows(of: queues, columns: columns))
             if parts.count > 1 { parts.append(ByteBuffer(string: ",")) }
             parts.append(array.dropFirst().dropLast().withUnsafeBytes { ByteBuffer(bytes: $0) })
         }
@@ -131,7 +131,7 @@ struct Queues {
         // The statistics may have changed since the queues were selected.
         if !query.isInOrderOfNames { items = query.sorted(items, name: \.name) { $0.value(at: $1) } }
         guard query.columns.isEmpty else {
-            let narrowedItems = try items.map { try JSON(of: $0).narrowed(to: query.columns) }
+            let narrowedItems = try JSON.rows(of: items, columns: query.columns)
             return .chosen(page.answer(narrowedItems, found: found, of: selection.total).json)
         }
         return .page(page.answer(items, found: found, of: selection.total))
