@@ -47,6 +47,19 @@ def test_a_message_is_published_and_looked_at(api, connect, queue):
     assert (seen.delivery_mode, seen.message_id, seen.headers["n"]) == (2, "m", 1)
 
 
+def test_get_stops_at_its_size_limit_and_takes_only_what_it_returns(api, connect, queue):
+    channel = connect().channel()
+    channel.confirm_delivery()
+    sizes = [10] * 200 + [10 << 20] * 8 + [10] * 3
+    for number, size in enumerate(sizes):
+        channel.basic_publish("", queue, b"x" * size, pika.BasicProperties(message_id=str(number)))
+    first = get(api, queue, count=1000, ackmode="ack_requeue_false")
+    assert len(first) == 207
+    messages = first + get(api, queue, count=1000, ackmode="ack_requeue_false")
+    assert [(int(message["properties"]["message_id"]), message["message_count"], message["redelivered"])
+            for message in messages] == [(number, len(sizes) - 1 - number, False) for number in range(len(sizes))]
+
+
 def test_a_look_does_not_break_an_order(api, name):
     path = f"queues/%2F/{name}"
     assert api.put(path, {"arguments": {"x-queue-type": "quorum", "x-single-active-consumer": True}}) == 201

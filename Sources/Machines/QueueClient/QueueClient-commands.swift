@@ -263,11 +263,11 @@ extension QueueClient {
 
     /// Like `get`, but for an operator: the queue's pause and limits do not apply.
     @discardableResult
-    public mutating func takeMessage(_ session: SessionID) -> UInt64 {
+    public mutating func takeMessage(_ session: SessionID, afterAtMost length: UInt32? = nil) -> UInt64 {
         guard let index = open(session) else { return 0 }
         encodeSettlements(index)
         let sequence = begin(index, size: 0)
-        encoder.takeMessage()
+        encoder.takeMessage(afterAtMost: length)
         return sequence
     }
 

@@ -42,7 +42,7 @@ struct CompatibilityRoutes {
                 try await channel.ask { $0.declare(QueueRequest(queue, durable: false), $1) }
                 _ = try await channel.publish(
                     Bytes("test_message"), to: "", key: queue, properties: BasicProperties().encoded())
-                guard try await channel.ask({ $0.take(from: queue, $1) }) != nil
+                guard try await !channel.ask({ $0.take(from: queue, $1) }).isEmpty
                 else {
                     throw HTTPError(
                         .serviceUnavailable, message: "the test message was published but not received from its queue")

@@ -51,6 +51,15 @@ import Testing
         #expect(try queue.send(.take) + queue.send(.pause(until: .zero)) == ["2", "3"])
     }
 
+    @Test func aBatchOfTakesEndsAfterALongMessage() throws {
+        var queue = try LimitedQueue { _ in }
+        try queue.publish("1", "2", "3")
+        #expect(try queue.send(.takeMore(afterAtMost: 3)) == [] && queue.outcomes == [.getEmpty])
+        #expect(try queue.send(.take) + queue.send(.takeMore(afterAtMost: 3)) == ["1", "2"])
+        #expect(try queue.send(.takeMore(afterAtMost: 2)) == [] && queue.outcomes == [.getEmpty])
+        #expect(try queue.send(.take) == ["3"])
+    }
+
     @Test func extremeLimitsDoNotOverflow() throws {
         for rate in [1, UInt32.max] {
             for interval in [0, UInt32.max] {

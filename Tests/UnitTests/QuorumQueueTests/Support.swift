@@ -75,6 +75,7 @@ extension CommandEncoder {
         case .closeGaps(let settled): closeGaps(settled)
         case .forgetGaps(let count): forgetGaps(keeping: count)
         case .take: takeMessage()
+        case .takeMore(let length): takeMessage(afterAtMost: length)
         case .pause(let time): pause(until: time)
         case .serve: serve()
         case .peek(let skipped, let count): peek(skipped: skipped, count: count)

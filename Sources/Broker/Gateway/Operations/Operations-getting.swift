@@ -30,6 +30,12 @@ package struct TakenMessage: Sendable {
     package let redelivered: Bool
     /// The number of ready messages left in the queue.
     package let remaining: UInt64
+
+    fileprivate init(_ fetched: FetchedMessage, _ envelope: MessageView) {
+        (exchange, routingKey) = (Bytes(copying: envelope.exchange), Bytes(copying: envelope.routingKey))
+        (properties, body) = (fetched.properties, Bytes(copying: envelope.body))
+        (redelivered, remaining) = (fetched.redelivered, fetched.remaining)
+    }
 }
 
 // Getting single messages, which requires a channel.
@@ -38,7 +44,11 @@ extension Operations {
     private static let skipLimit = 100
 
     /// Takes a queue's next message, if any. The adapter must pass it to ``SubscriptionTable/track(_:isAutoAck:)``.
-    package func get(from name: String, autoAck: Bool, _ answer: @escaping Answer<FetchedMessage?>) {
+    ///
+    /// - Parameter length: see `Command.takeMore`.
+    package func get(
+        from name: String, autoAck: Bool, afterAtMost length: UInt32? = nil, _ answer: @escaping Answer<FetchedMessage?>
+    ) {
         guard !access.normalizedName(queue: name).hasPrefix(ReplyAddress.queue) else {
             let queue = TopologyResource.queue(name, vhost: vhost)
             return answer(.failure(.unsupported("basic.get not supported by volatile \(queue)")))
@@ -55,40 +65,52 @@ extension Operations {
                         + "operations are not supported by quorum queues with single active consumer")
             }
             get(
-                record, channel.session(for: record.group), autoAck: autoAck, skippedNumbers: [], answer, ifGone: ifGone
+                record, channel.session(for: record.group), autoAck: autoAck, afterAtMost: length, skippedNumbers: [],
+                answer, ifGone: ifGone
             )
         }
     }
 
-    /// Like `get`, but the channel holds the message until ``GatewayChannel/settleHeld(_:)`` or until it ends.
-    package func take(from name: String, _ answer: @escaping Answer<TakenMessage?>) {
-        get(from: name, autoAck: false) { result in
-            guard case .success(let fetched?) = result else { return answer(result.map { _ in nil }) }
-            fetched.withEnvelope { envelope in
-                channel?.holdUntilSettled(fetched, envelope)
-                let taken = TakenMessage(
-                    exchange: Bytes(copying: envelope.exchange), routingKey: Bytes(copying: envelope.routingKey),
-                    properties: fetched.properties, body: Bytes(copying: envelope.body),
-                    redelivered: fetched.redelivered,
-                    remaining: fetched.remaining)
-                answer(.success(taken))
+    /// Like `get`, but the channel holds the messages until ``GatewayChannel/settleHeld(_:)`` or until it ends.
+    ///
+    /// - Parameters:
+    ///   - count: the most messages to take. They share one commit. The answer is empty only if the queue is.
+    ///   - bytes: the most that the bodies before the last one may add up to.
+    package func take(from name: String, count: Int = 1, bytes: Int = 0, _ answer: @escaping Answer<[TakenMessage]>) {
+        let count = topology.isEnabled(.batchedTakes) ? count : 1
+        var (taken, unanswered, failure) = ([TakenMessage](), count, Refusal?.none)
+        for position in 0..<count {
+            let length = position == 0 ? nil : UInt32(clamping: bytes / count)
+            get(from: name, autoAck: false, afterAtMost: length) { result in
+                switch result {
+                case .success(nil): break
+                case .success(let fetched?):
+                    fetched.withEnvelope { envelope in
+                        channel?.holdUntilSettled(fetched, envelope)
+                        taken.append(TakenMessage(fetched, envelope))
+                    }
+                case .failure(let refusal): failure = refusal
+                }
+                unanswered -= 1
+                if unanswered == 0 { answer(failure.map { .failure($0) } ?? .success(taken)) }
             }
         }
     }
 
     private func get(
-        _ record: QueueRecord, _ session: QueueSession, autoAck: Bool, skippedNumbers: [UInt64],
+        _ record: QueueRecord, _ session: QueueSession, autoAck: Bool, afterAtMost length: UInt32?,
+        skippedNumbers: [UInt64],
         _ answer: @escaping Answer<FetchedMessage?>, ifGone: @escaping () -> Void
     ) {
         func end(_ fetched: FetchedMessage?, skippedNumbers: [UInt64]) {
             for number in skippedNumbers { session.requeue(0, number...number, .unused) }
             answer(.success(fetched))
         }
-        session.get(autoAck: autoAck) { result in
+        session.get(autoAck: autoAck, afterAtMost: length) { result in
             switch result {
             case .queueGone: ifGone()
             case .empty:
-                session.channel.unattributedTraffic[record].emptyGets += 1
+                if length == nil { session.channel.unattributedTraffic[record].emptyGets += 1 }
                 end(nil, skippedNumbers: skippedNumbers)
             case .message(let number, let deliveryRecord, let storedEnvelope, let remaining):
                 guard isAwaited() else {
@@ -104,7 +126,8 @@ extension Operations {
                         return end(nil, skippedNumbers: skippedNumbers)
                     }
                     return get(
-                        record, session, autoAck: autoAck, skippedNumbers: skippedNumbers, answer, ifGone: ifGone)
+                        record, session, autoAck: autoAck, afterAtMost: length, skippedNumbers: skippedNumbers, answer,
+                        ifGone: ifGone)
                 }
                 session.channel.unattributedTraffic[record].countGet(
                     autoAck: autoAck, redelivered: deliveryRecord.redelivered)

@@ -48,8 +48,10 @@ final class QueueSession: QueueSessionDelegate {
     /// Consumers by number, starting at 1. Number 0 is reserved for gets.
     private var consumers: [UInt32: any QueueConsumer] = [:]
     private var hasIssuedGet = false
-    /// A get for which the queue has reported a message whose body has not arrived yet.
-    private var pendingGet: (number: UInt64, autoAck: Bool, remaining: UInt64, answer: (GetResult) -> Void)?
+    /// The gets for which the queue has reported a message whose body has not arrived yet.
+    private var pendingGets = Ring<
+        (number: UInt64, remaining: UInt64, retry: () -> Void, answer: (GetResult) -> Void)
+    >()
     private var nextConsumer: UInt32 = 1
     /// Log messages about undeliverable messages are suppressed until this time.
     private var logSuppressedUntil = Instant.zero
@@ -88,7 +90,7 @@ final class QueueSession: QueueSessionDelegate {
         // Messages that a get took but the client never saw are requeued without counting as delivered.
         if hasIssuedGet { handle.client.return(id, consumer: 0, 1...CommandLimits.number, .unused) }
         consumers.removeAll()
-        pendingGet = nil
+        pendingGets.removeAll()
         pendingCallbacks.removeAll()
         handle.leave(id)
     }
@@ -275,15 +277,18 @@ final class QueueSession: QueueSessionDelegate {
         handle.markDirty()
     }
 
-    func get(autoAck: Bool, _ answer: @escaping (GetResult) -> Void) {
+    /// - Parameter length: for an operator's further gets in one batch; see `Command.takeMore`.
+    func get(autoAck: Bool, afterAtMost length: UInt32? = nil, _ answer: @escaping (GetResult) -> Void) {
         hasIssuedGet = true
         // Pauses, delivery limits and the per-group limits of message groups do not apply to an operator.
         let isExempt = !autoAck && channel.connection.isManagementRequest
-        let sequence = isExempt ? handle.client.takeMessage(id) : handle.client.get(id, autoAck: autoAck)
+        let sequence =
+            isExempt ? handle.client.takeMessage(id, afterAtMost: length) : handle.client.get(id, autoAck: autoAck)
         wait(for: sequence) { [self] result in
-            invariant(pendingGet == nil, "a session has one get at a time")
             switch result {
-            case .outcome(.got(let number, let remaining)): pendingGet = (number, autoAck, remaining, answer)
+            case .outcome(.got(let number, let remaining)):
+                let retry = { [unowned self] in get(autoAck: autoAck, afterAtMost: length, answer) }
+                pendingGets.append((number, remaining, retry, answer))
             case .outcome(.getEmpty): answer(.empty)
             case .done, .outcome, .queueGone: answer(.queueGone)
             }
@@ -400,8 +405,7 @@ final class QueueSession: QueueSessionDelegate {
             return queueConsumer.deliver(firstNumber: firstNumber, deliveryRecord, bodies)
         }
         for body in bodies where consumer == 0 {
-            guard let get = pendingGet else { break }
-            pendingGet = nil
+            guard let get = pendingGets.popFirst() else { break }
             get.answer(.message(number: unused.removeFirst(), deliveryRecord, body, remaining: get.remaining))
         }
         if !unused.isEmpty { requeue(consumer, ClosedRange(unused), .unused) }
@@ -421,10 +425,11 @@ final class QueueSession: QueueSessionDelegate {
     func reclaimed(from consumer: UInt32, through number: UInt64) {
         guard !channel.gateway.planted(.ignoresReclaims) else { return }
         channel.subscriptions.noteReclaimed(through: number) { $0.session === self && $0.consumer == consumer }
-        // The message of this get went to another consumer before it arrived here.
-        guard consumer == 0, let lost = pendingGet, lost.number <= number else { return }
-        pendingGet = nil
-        get(autoAck: lost.autoAck, lost.answer)
+        // The messages of these gets went to another consumer before they arrived here.
+        while consumer == 0, let lost = pendingGets.first, lost.number <= number {
+            pendingGets.popFirst()
+            lost.retry()
+        }
     }
 
     /// Confirms publishes from the spool. A shovel or federation link keeps waiting, because its source still has the
@@ -461,10 +466,10 @@ final class QueueSession: QueueSessionDelegate {
     private func handleSessionLoss(_ loss: SessionLoss) {
         channel.sessions[handle.group] = nil
         let isIdle =
-            publishes.isEmpty && pendingCallbacks.isEmpty && pendingGet == nil && publisher.mode != .transactional
+            publishes.isEmpty && pendingCallbacks.isEmpty && pendingGets.isEmpty && publisher.mode != .transactional
             && !channel.holdsMessages(of: self)
         consumers.removeAll()
-        pendingGet = nil
+        pendingGets.removeAll()
         pendingCallbacks.removeAll()
         guard !isIdle else { return publisher.routes.removeAll() }
         let reason =
@@ -488,9 +493,7 @@ final class QueueSession: QueueSessionDelegate {
         }
         channel.sessions[handle.group] = nil
         while let first = pendingCallbacks.popFirst() { first.answer(.queueGone) }
-        let get = pendingGet
-        pendingGet = nil
-        get?.answer(.queueGone)
+        while let get = pendingGets.popFirst() { get.answer(.queueGone) }
         let ended = consumers.sorted { $0.key < $1.key }
         consumers.removeAll()
         for (_, queueConsumer) in ended { queueConsumer.endedByQueue() }

@@ -56,6 +56,7 @@ enum CommandTag: UInt8 {
     case setClockLead = 55
     case gatewayOverdue = 56
     case holdsReclaimed = 57
+    case takeMore = 58
 }
 
 /// The reason why a message is requeued.
@@ -124,6 +125,8 @@ public enum Command: Hashable, Sendable {
     case pause(until: WallTime)
     /// An operator's `get`, which ignores the queue's pause, its delivery limits and the concurrency limit of groups.
     case take
+    /// Like `take`, but takes nothing after a message whose body is longer. That bounds the bytes of a batch of them.
+    case takeMore(afterAtMost: UInt32)
     /// Deletes, moves or releases selected messages.
     indirect case edit(MessageEdit)
     /// Removes the message that has this key and waits for its first delivery.

@@ -250,7 +250,10 @@ public struct CommandEncoder: ~Copyable, Sendable {
     }
 
     /// Fetches one message for an operator, ignoring the queue's pause and delivery limits.
-    public mutating func takeMessage() { beginSessionCommand(.take) }
+    public mutating func takeMessage(afterAtMost length: UInt32? = nil) {
+        beginSessionCommand(length == nil ? .take : .takeMore)
+        if let length { headers.writeVarint(UInt64(length)) }
+    }
 
     public mutating func pause(until time: WallTime) {
         beginSessionCommand(.pause)

@@ -56,6 +56,7 @@ public struct CommandReader {
         case .readNextNumber: return .readNextNumber
         case .get: return .get(autoAck: try readFlag())
         case .take: return .take
+        case .takeMore: return .takeMore(afterAtMost: try reader.readVarint32("length"))
         case .transactionPart: return .transactionPart(try TransactionPart(decoding: &reader))
         case .stageSettlements: return .stageSettlements
         case .commit: return .commit(messages: try reader.readVarint32("messages"))

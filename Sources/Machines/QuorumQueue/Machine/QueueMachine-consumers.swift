@@ -78,7 +78,9 @@ extension QueueMachine {
         case .readFloor: record(.floor(DeadLetterFloor(of: &self)), at: index, sequence: sequence, into: &effects)
         case .get(let autoAck):
             get(autoAck: autoAck, at: index, sequence: sequence, into: &effects)
-        case .take: get(autoAck: false, isOperator: true, at: index, sequence: sequence, into: &effects)
+        case .takeMore(let length) where backlog.ready.isEmpty || lastTakenLength(at: index) ?? .max > length:
+            record(.getEmpty, at: index, sequence: sequence, into: &effects)
+        case .take, .takeMore: get(autoAck: false, isOperator: true, at: index, sequence: sequence, into: &effects)
         case .pause(let clusterTime):
             let end = queueTime(at: clusterTime)
             rotation.throttle.pausedUntil = end > time ? end.milliseconds : 0
@@ -346,6 +348,12 @@ extension QueueMachine {
         record(outcome, at: index, sequence: sequence, into: &effects)
         // Emit the command's outcome before the delivery, in the order in which the client expects them.
         effects.swapAt(start, effects.count - 1)
+    }
+
+    /// The body length of the message that the session has got last; nil unless it still holds that message.
+    private func lastTakenLength(at index: Int) -> UInt32? {
+        guard let slot = sessions[index].slot(of: 0), case let last = consumers[slot].nextNumber - 1 else { return nil }
+        return consumers[slot].unsettled.parts(in: last...last).first.map { UInt32($0.messages.state.length) }
     }
 
     mutating func addBasicGetConsumer(at index: Int) -> Int {

@@ -160,7 +160,7 @@ public struct QueueMachine: Sendable {
     mutating func prepare(for command: Command, into effects: inout [QueueEffect]) {
         guard behaviour.servesBeforeQueries else { return }
         switch command {
-        case .get, .take, .peek, .purge, .seal, .serve: deliverAndEnforceLimits(into: &effects)
+        case .get, .take, .takeMore, .peek, .purge, .seal, .serve: deliverAndEnforceLimits(into: &effects)
         default: break
         }
     }

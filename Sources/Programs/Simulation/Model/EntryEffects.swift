@@ -98,7 +98,7 @@ extension Command {
     /// Whether the earlier messages of the entry are delivered before this command runs.
     var isOrdered: Bool {
         switch self {
-        case .get, .take, .peek, .purge, .seal, .serve: true
+        case .get, .take, .takeMore, .peek, .purge, .seal, .serve: true
         default: false
         }
     }

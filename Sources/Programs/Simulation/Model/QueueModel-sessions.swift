@@ -130,10 +130,11 @@ extension QueueModel {
             for position in removeHeld(numbers, from: id(number)) { requeue(position, reason, until: due) }
         case .annotate(let number, let numbers, let annotations): annotate(numbers, of: id(number), with: annotations)
         case .credit(let number, let limit, _): setCredit(limit, of: id(number))
-        case .get, .take:
+        case .get, .take, .takeMore:
             let consumer = id(0)
             if consumers[consumer] == nil { attach(consumer, ConsumerOptions(prefetch: .max)) }
-            if let get { deliver(get, isLast: false, toOperator: command == .take) }
+            let isOperator = if case .get = command { false } else { true }
+            if let get { deliver(get, isLast: false, toOperator: isOperator) }
         case .purge: purge()
         case .purgeDeadLetters, .reviveDeadLetters: unpark(revives: command == .reviveDeadLetters)
         case .pause(let end):

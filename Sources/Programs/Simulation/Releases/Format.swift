@@ -105,7 +105,7 @@ struct Format: CustomStringConvertible {
     private static func isNew(_ command: Command) -> Bool {
         switch command {
         case .markIdle, .readNextNumber, .closeGaps, .forgetGaps, .stageSettlements, .commit, .setClockLead,
-            .gatewayOverdue, .holdsReclaimed:
+            .gatewayOverdue, .holdsReclaimed, .takeMore:
             true
         case .blocked(_, let deadLetters): deadLetters.hasFullSession
         case .enqueue(let run): run.options.isStaged

@@ -72,7 +72,7 @@ struct WorkQueueOperator: SimulationComponent {
         }
     }
 
-    /// Takes a message as an HTTP request does. The message is requeued when the request ends.
+    /// Takes messages as an HTTP request does. They are requeued when the request ends.
     private func take(from name: String, _ process: SimulatedProcess) {
         let endpoints = ConnectionEndpoints(
             peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 15_672, origin: .loopback)
@@ -80,8 +80,9 @@ struct WorkQueueOperator: SimulationComponent {
         guard (try? connection.open("/", as: Self.principal)) != nil, let channel = try? connection.openChannel() else {
             return connection.disconnected()
         }
-        Operations(on: channel) { connection.isOpen }.take(from: name) {
-            if case .success(.some) = $0 { simulation.coverage.add(.takenMessage) }
+        let count = 1 + Int(random.next(below: 4))
+        Operations(on: channel) { connection.isOpen }.take(from: name, count: count, bytes: 1_024) {
+            if case .success(let messages) = $0, !messages.isEmpty { simulation.coverage.add(.takenMessage) }
         }
         process.loop(after: .milliseconds(100)) {
             channel.end()

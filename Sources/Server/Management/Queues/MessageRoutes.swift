@@ -15,6 +15,8 @@ struct MessageRoutes {
     /// The response size in bytes at which fetching stops, and the estimated overhead per message.
     private static let responseSizeLimit = 64 << 20
     private static let messageOverhead = 512
+    /// Half of it is for the body, which Base64 enlarges by a third. The rest suffices for a frame of properties.
+    private static let roomPerMessage = 512 << 10
 
     private struct PublishResult: ResponseEncodable {
         var routed: Bool
@@ -57,10 +59,16 @@ struct MessageRoutes {
             var messages: [MessageJSON] = []
             var size = 0
             while messages.count < options.count && size < MessageRoutes.responseSizeLimit {
-                guard let fetched = try await channel.ask({ $0.take(from: queue, $1) }) else { break }
-                let message = MessageJSON(fetched, options)
-                size += message.payload.utf8.count + fetched.properties.count + MessageRoutes.messageOverhead
-                messages.append(message)
+                // Every message that is taken is returned, so only the last one of a batch may exceed the limit.
+                let room = MessageRoutes.responseSizeLimit - size
+                let count = min(options.count - messages.count, 1 + room / MessageRoutes.roomPerMessage)
+                let batch = try await channel.ask { $0.take(from: queue, count: count, bytes: room / 2, $1) }
+                guard !batch.isEmpty else { break }
+                for fetched in batch {
+                    let message = MessageJSON(fetched, options)
+                    size += message.payload.utf8.count + fetched.properties.count + MessageRoutes.messageOverhead
+                    messages.append(message)
+                }
             }
             try await channel.settle(options.mode.settlement)
             return messages
