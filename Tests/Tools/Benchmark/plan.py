@@ -108,6 +108,8 @@ def everyday_rows(sync_ms: int) -> list[Row]:
         row("64 KiB to 20 queues", "fan-out")]
 
 
+# It runs commit-limit.c while Warren is idle.
+COMMIT_LIMIT_CASE = Case("commit-limit", brokers=("warren",))
 PACED_CASE = Case("paced", "--rate 2000 --window 2000")
 LARGE_STREAM_CASE = Case("stream-1024", "--size 1024 --window 10000", route="stream")
 SMALL_STREAM_CASE = Case("stream-100", "--size 100 --window 10000", route="stream")
@@ -140,6 +142,9 @@ SECTIONS = {
         Row("Window 1,000 with 10,000 groups, messages/s", Case("groups", "--window 1000 --keys 10000", ("warren",))),
         *QUEUE_ROWS, Row("2,000 messages/s: 99th percentile, ms", PACED_CASE, "p99_ms")]),
     "everyday": Section("Everyday loads", everyday_rows(0)),
+    "commit": Section("One commit at a time", [
+        Row("The machine's limit, commits/s", COMMIT_LIMIT_CASE, "done_per_s"), window_row(1),
+        application_row("A subscriber comes and goes", "subscribers")], ("warren", "other")),
     "everyday-slow": Section("Everyday loads, syncs of 5 ms", everyday_rows(5)),
     "lavinmq": Section("Beside LavinMQ", [
         window_row(1), window_row(1000), *everyday_rows(0),

@@ -80,7 +80,7 @@ def find(broker: str, path_options: dict[str, Path | None], peers: Path) -> Serv
 
 def compile_helpers(directory: Path, with_nats: bool) -> None:
     install_missing(PACKAGES | ({"go": "golang-go"} if with_nats else {}))
-    for name in ("slow-disk", "slow-network"):
+    for name in ("slow-disk", "slow-network", "commit-limit"):
         run("cc", "-O2", "-Wall", "-o", directory / name, HERE / f"{name}.c")
     if with_nats:
         run("go", "build", "-o", directory / "nats-load", HERE / "nats-load.go")

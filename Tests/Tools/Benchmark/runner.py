@@ -1,4 +1,5 @@
 """Runs each case on the brokers in turn, and records each run."""
+import subprocess
 import time
 import traceback
 from dataclasses import dataclass, replace
@@ -8,7 +9,7 @@ from peers import WarrenCluster
 
 from . import everyday, failover, loads, scale, shovel, system
 from .clusters import BrokerUnderTest, Clusters
-from .plan import SECTIONS, Case, Setup, run_order
+from .plan import COMMIT_LIMIT_CASE, SECTIONS, Case, Setup, run_order
 from .results import Metrics, Results, Run
 from .tables import format_number
 
@@ -76,6 +77,9 @@ class Runner:
 
     def measure(self, case: Case, subject: BrokerUnderTest, broker: str) -> Metrics:
         match case.setup:
+            case _ if case == COMMIT_LIMIT_CASE:
+                command = [self.driver.directory / case.name, self.driver.directory, str(self.driver.seconds)]
+                return {"done_per_s": float(subprocess.check_output(command))}
             case _ if case.is_everyday:
                 return everyday.measure(self.driver, subject, case, is_quorum=broker == "rabbitmq")
             case Setup.PLAIN | Setup.SLOW_DISKS:
