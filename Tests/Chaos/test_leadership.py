@@ -1,10 +1,13 @@
 """Queue leadership moves on a transfer or rebalance, and not after a short network fault."""
+import signal
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from cluster_state import peer_connection_addresses
+from cluster_state import await_metadata_leader, peer_connection_addresses
 from conftest import discard_cluster
-from local_cluster import CLUSTER, NODES, OFFSET, ask, connect, run, wait_for, warren
+from leader_faults import send_signal
+from local_cluster import CLUSTER, NODES, OFFSET, ask, connect, exchange, run, wait_for, warren
 from machine import needs_root
 from traffic import Load, fill
 
@@ -76,6 +79,29 @@ def test_long_failure_timeout_prevents_elections_and_a_mismatch_is_reported(star
     run("Cluster/node", 3, "start", env={"WARREN_CLUSTER_FAILURE_TIMEOUT": "5000"})
     wait_for(lambda: "5000 ms on warren-3" in " ".join(warren("status", check=False).stdout.split()), what="a note")
     wait_for(lambda: "another cluster.failure_timeout" in log(1), what="a warning")
+
+
+def test_no_request_fails_while_the_metadata_waits_for_a_long_failure_timeout(start_cluster):
+    start_cluster(cluster_failure_timeout=12000)
+    fill(QUEUES, 1)
+    paused = await_metadata_leader()
+    survivor = paused % 3 + 1
+    requests = [
+        lambda channel: channel.queue_delete(QUEUES[0]), lambda channel: channel.queue_declare("new", durable=True),
+        lambda channel: channel.exchange_declare("new"), lambda channel: channel.queue_bind(QUEUES[1], "amq.direct"),
+        lambda _: exchange(survivor, f"queues/%2F/{QUEUES[2]}", method="DELETE")]
+
+    def send(request):
+        with connect(survivor) as connection:
+            request(connection.channel())
+
+    send_signal(paused, signal.SIGSTOP)
+    try:
+        with ThreadPoolExecutor(len(requests)) as pool:
+            list(pool.map(send, requests))
+    finally:
+        send_signal(paused, signal.SIGCONT)
+    assert {queue["name"] for queue in ask("queues", survivor)} == {"new", QUEUES[1], *QUEUES[3:]}
 
 
 def test_transfer_and_rebalance_move_the_real_leader(start_cluster):

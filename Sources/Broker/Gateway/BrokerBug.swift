@@ -50,6 +50,8 @@ package enum BrokerBug: Sendable {
     case bindsUnfenced
     /// A declaration that changes nothing in the local metadata is answered without asking the leader.
     case repeatsUnconfirmed
+    /// The removal of an exchange or a binding is answered while a node that still has it may hold a lease.
+    case removesUnfenced
     /// A node confirms the messages that it routed without a lease, although it has missed a binding.
     case confirmsStaleRoutes
     /// The STOMP adapter writes the receipt of a SEND without waiting for its confirm.

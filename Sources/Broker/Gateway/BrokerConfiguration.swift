@@ -1,3 +1,4 @@
+import NodeTypes
 package import Primitives
 package import Topology
 
@@ -9,8 +10,6 @@ package struct BrokerConfiguration: Sendable {
     package static let product = "Warren"
     /// `version` of the server properties: `x.y.z`, since clients parse it to tell what a RabbitMQ server can do.
     package static let version = "4.3.0"
-    /// How long an ordinary `queue.declare` waits for the leader's counts before it answers with zeros.
-    static let countsTimeout = Interval.seconds(2)
 
     package var clusterName = Topology.defaultClusterName
     /// The maximum frame size offered to clients, in bytes, including the framing; at least 8,192.
@@ -35,8 +34,17 @@ package struct BrokerConfiguration: Sendable {
     package var consumersPerChannel: Int?
     package var logins = LoginOptions()
     package var queueDefaults = QueueDefaults()
-    /// How long a consume, get or purge waits for the queue's leader before its channel is closed with 541.
-    package var operationTimeout = Interval.seconds(60)
+    /// `cluster.failure_timeout`. It is added to the limits of requests, so that none fails in an ordinary failover.
+    package var failureTimeout = Interval.zero
+    /// How long a request waits for the leader of its queue or of the metadata before its channel is closed with 541.
+    package var operationTimeout: Interval { .seconds(60) + failureTimeout }
+    /// How long an ordinary `queue.declare` waits for the leader's counts before it answers with zeros.
+    var countsTimeout: Interval { .seconds(2) + failureTimeout }
+    /// How long a metadata change waits for the leases of the nodes that have not applied it.
+    package var fenceTimeout: Interval { .seconds(10) + failureTimeout }
+    /// How long a client waits for a resource of a silent node. The margin leaves time for an election, and for asking
+    /// the other nodes whether they can reach that node.
+    var takeoverTimeout: Interval { Takeover.delay + .seconds(2) + failureTimeout }
     /// The most bytes of a connection's frames that may wait for pending operations before reading is paused.
     package var deferredLimit = 1 << 20
     /// While a socket has more unsent bytes than this, its auto-acknowledged deliveries are not settled.

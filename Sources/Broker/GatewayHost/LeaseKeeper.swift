@@ -31,6 +31,8 @@ final class LeaseKeeper {
     private var hasNewRoute = false
     /// The routes that are not fenced yet, with their barriers.
     private var newRoutes: [NewRoute: LogIndex] = [:]
+    /// The last barrier that may have removed an exchange or a binding that nodes repeat from memory.
+    private var lastRemoval = LogIndex.zero
     /// The metadata index of the last snapshot, or of this node's start. Any route may have been added at it.
     private var snapshotIndex: LogIndex
     /// Sorted by barrier.
@@ -74,6 +76,9 @@ final class LeaseKeeper {
             if applied.contains(where: { $0.changes.contains(where: \.mayDeleteReplicatedQueue) }) {
                 hasDeletion = true
             }
+            if shard.topology.mayHaveRemovedLeased(applied.flatMap(\.changes)) {
+                lastRemoval = shard.topologyApplied
+            }
             for route in applied.lazy.flatMap(\.changes).compactMap({ [shard] in NewRoute($0, in: shard.topology) }) {
                 hasNewRoute = true
                 if route.isAny {
@@ -107,11 +112,18 @@ final class LeaseKeeper {
     /// The barrier that must be fenced before a command that requests this route is answered.
     func barrier(of route: NewRoute) -> LogIndex { max(newRoutes[route] ?? .zero, snapshotIndex) }
 
+    /// The barrier that must be fenced before a client learns of a removal.
+    var removalBarrier: LogIndex { shard.topology.isEnabled(.fencedRemovals) ? max(lastRemoval, snapshotIndex) : .zero }
+
+    /// Whether this node has applied every fenced barrier.
+    var isHeld: Bool { node.instant < status.expiry }
+
     /// Answers true when every node that has a lease knows the routes up to `barrier`, or false after a timeout.
     func whenRoutesFenced(through barrier: LogIndex, _ answer: @escaping (Bool) -> Void) {
         guard !areRoutesFenced(through: barrier) else { return answer(true) }
         routeWaiters.insert(
-            RouteWaiter(barrier: barrier, deadline: node.instant + LoopLease.fenceTimeout, answer: answer),
+            RouteWaiter(
+                barrier: barrier, deadline: node.instant + gateways.main.configuration.fenceTimeout, answer: answer),
             at: routeWaiters.partitioningIndex { $0.barrier > barrier })
     }
 
@@ -177,11 +189,12 @@ final class LeaseKeeper {
             nextRenewal = now
         }
         let index = shard.topologyApplied
+        let hasRouteChange = hasNewRoute || lastRemoval > lease.applied
         lease.apply(
-            through: index, hasBarrier: hasDeletion || hasNewRoute, grantors: shard.metadataVoters,
+            through: index, hasBarrier: hasDeletion || hasRouteChange, grantors: shard.metadataVoters,
             isCurrent: shard.isMetadataCurrent, now: now)
-        // A new route waits for the fence only if some node does not report applying it.
-        if hasDeletion || hasNewRoute && !shard.balancer.isFullyConnected {
+        // A change of the routes waits for the fence only if some node does not report applying it.
+        if hasDeletion || hasRouteChange && !shard.balancer.isFullyConnected {
             urgentUntil = now + MetadataLease.longestDuration
         }
         hasDeletion = false

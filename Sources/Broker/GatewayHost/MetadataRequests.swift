@@ -9,6 +9,8 @@ package final class MetadataRequests {
     private struct Proposal {
         let command: TopologyCommand
         let completion: (Result<TopologyOutcome, ProposeFailure>) -> Void
+        /// Whether it is answered without a log entry.
+        var isRepetition = false
     }
 
     private let shard: Shard
@@ -47,9 +49,10 @@ package final class MetadataRequests {
         // A repeated declaration needs no log entry, but this replica may lack a deletion that was acknowledged.
         let answerOrPropose = { [self] (isCurrent: Bool) in
             guard isCurrent, let outcome = shard.topology.outcome(ofRepeating: command) else { return submit(proposal) }
-            answer([(proposal, outcome)])
+            answer([(Proposal(command: command, completion: completion, isRepetition: true), outcome)])
         }
-        if planted(.repeatsUnconfirmed) { answerOrPropose(true) } else { confirm(answerOrPropose) }
+        let isCurrent = leases.isHeld && shard.topology.isLeased(command) || planted(.repeatsUnconfirmed)
+        if isCurrent { answerOrPropose(true) } else { confirm(answerOrPropose) }
     }
 
     private func submit(_ proposal: Proposal) {
@@ -100,28 +103,40 @@ package final class MetadataRequests {
         if planted(.reportsForMainLoop) { report() } else { whenAllApplied(report) }
     }
 
-    /// A repeated declaration waits for the fence too, because the original may not have been answered yet.
     private func answer(_ completedProposals: [(Proposal, TopologyOutcome)]) {
         var answers: [() -> Void] = []
         for (proposal, outcome) in completedProposals {
-            guard let route = NewRoute(requestedBy: proposal.command, in: shard.topology), !planted(.bindsUnfenced),
-                !planted(.answersAlone)
-            else {
-                answers.append { proposal.completion(.success(outcome)) }
+            guard !planted(.answersAlone) else {
+                proposal.completion(.success(outcome))
                 continue
             }
-            answers.append { [leases, barrier = leases.barrier(of: route)] in
-                leases.whenRoutesFenced(through: barrier) {
-                    proposal.completion($0 ? .success(outcome) : .failure(.unavailable))
-                }
+            let answer = fencedAnswer(to: proposal, outcome)
+            // Other nodes only publish to this queue, and they check their metadata if they lack a generated name.
+            if case .queue(let record, created: true) = outcome, record.isExclusive, record.isServerNamed,
+                shard.topology.isEnabled(.verifiedReplies)
+            {
+                whenAllApplied(answer)
+            } else {
+                answers.append(answer)
             }
         }
         guard !answers.isEmpty else { return }
-        if planted(.answersAlone) { return answers.forEach { $0() } }
         // Wait for the followers to apply the change, because the client may use another node next.
         queries[shard.metadataQueries.awaitFollowers(now: node.instant)] = { [whenAllApplied] _ in
             whenAllApplied { for answer in answers { answer() } }
         }
         node.setNeedsFlush()
+    }
+
+    /// A repeated route waits for its fence too, because the original may not have been answered yet.
+    private func fencedAnswer(to proposal: Proposal, _ outcome: TopologyOutcome) -> () -> Void {
+        let route = planted(.bindsUnfenced) ? nil : NewRoute(requestedBy: proposal.command, in: shard.topology)
+        let revealsRemoval = !proposal.isRepetition && proposal.command.mayRevealRemoval && !planted(.removesUnfenced)
+        return { [leases, removal = revealsRemoval ? leases.removalBarrier : .zero] in
+            // Look the route up only now, because a repetition can arrive before `leases` has heard of the original.
+            leases.whenRoutesFenced(through: max(route.map(leases.barrier) ?? .zero, removal)) {
+                proposal.completion($0 ? .success(outcome) : .failure(.unavailable))
+            }
+        }
     }
 }

@@ -75,7 +75,10 @@ extension HostedQueue {
         }
         guard let record else { return }
         leadership.autoDeletion?.end = .deleting
-        host.propose(.deleteQueue(vhost: record.vhost, name: record.name, expected: record.id))
+        // Nobody declares a server-named queue again, and its client often goes on to declare another.
+        host.propose(
+            .deleteQueue(vhost: record.vhost, name: record.name, expected: record.id),
+            mayDefer: record.isServerNamed)
     }
 
     /// Whether the deletion must wait for dead letters to be forwarded. Only an auto-delete limits that wait.

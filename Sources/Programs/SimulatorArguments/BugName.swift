@@ -50,6 +50,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "announcement-kept", "stale-repeat-answered", "stale-memory-trusted", "old-count-trusted", "count-repeated",
         "stopped-node-witnesses", "minority-witnesses", "needed-node-spared", "rollback-forgotten", "stranger-leads",
         "reclaimed-message-settled", "reclaimed-message-committed",
+        "unbound-before-fence",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

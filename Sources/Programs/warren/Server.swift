@@ -247,6 +247,7 @@ final class RunningNode {
             defaults.user.tags.append(LoginOptions.loopbackTag)
         }
         var brokerConfiguration = configuration.broker
+        brokerConfiguration.failureTimeout = configuration.failureTimeout
         // Even without an MQTT listener, this node's publishers must reach the MQTT clients of other nodes.
         brokerConfiguration.topicBridge = MQTTRouter.self
         if configuration.admitsGuestFromSubnet { brokerConfiguration.logins.isNeighbour = AttachedSubnets.contain }

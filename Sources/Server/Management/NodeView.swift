@@ -5,6 +5,7 @@ package import ManagementFormat
 package import NIOCore
 package import NodeRuntime
 import Primitives
+import Replication
 import Topology
 
 /// Gives HTTP handlers access to the node by running closures on its main event loop, or on all loops for client state.
@@ -21,6 +22,7 @@ package struct NodeView: Sendable {
     let faults: ConfigurationFaults
     /// The settings with which the node started, without secrets.
     let settings: JSON
+    let failureTimeout: Interval
 
     /// Must be called on the node's main event loop.
     /// - Parameter historyMemory: the memory limit of the metrics history in bytes; 0 disables it.
@@ -28,6 +30,7 @@ package struct NodeView: Sendable {
         _ broker: NodeBroker, eventLoop: any EventLoop, historyMemory: Int, faults: ConfigurationFaults, settings: JSON
     ) {
         self.settings = settings
+        failureTimeout = broker.shard.failureTimeout
         self.faults = faults
         metricsHistory = MetricsHistoryKeeper(limit: historyMemory)
         self.broker = NIOLoopBound(broker, eventLoop: eventLoop)
@@ -64,13 +67,14 @@ package struct NodeView: Sendable {
 
     /// Calls `start` on the main event loop and waits for the result that it passes to its completion handler.
     ///
-    /// - Throws: `Timeout` if there is no result within `limit`.
+    /// - Throws: `Timeout` if there is no result within `limit`, or by default within `changeTimeout`.
     func ask<Value: Sendable>(
-        within limit: TimeAmount,
+        within limit: TimeAmount? = nil,
         _ start: @escaping @Sendable (NodeBroker, @escaping (Result<Value, any Error>) -> Void) throws -> Void
     ) async throws -> Value {
         let broker = self.broker
         let eventLoop = self.eventLoop
+        let limit = limit ?? .nanoseconds(Int64(changeTimeout.nanoseconds))
         return try await eventLoop.flatSubmit {
             let promise = eventLoop.makePromise(of: Value.self)
             let timeout = eventLoop.scheduleTask(in: limit) { promise.fail(Timeout()) }
@@ -92,9 +96,8 @@ package struct NodeView: Sendable {
     /// An operation timed out. It may still take effect.
     struct Timeout: Error {}
 
-    /// The timeout for a change, including any election.
-    static let changeTimeoutAmount = TimeAmount.seconds(8)
-    static let changeTimeout = Interval(nanoseconds: UInt64(changeTimeoutAmount.nanoseconds))
+    /// The timeout for a change, including any failover.
+    var changeTimeout: Interval { .seconds(8) + failureTimeout }
 }
 
 extension NodeView {
@@ -104,7 +107,7 @@ extension NodeView {
     func propose(
         _ command: @escaping @Sendable (NodeBroker) throws -> TopologyCommand
     ) async throws -> TopologyOutcome {
-        try await ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        try await ask { broker, done in
             let command = try command(broker)
             if let problem = command.problem { throw HTTPError(.badRequest, message: problem) }
             broker.propose(command) { done($0.mapError { $0 as any Error }) }
@@ -115,7 +118,7 @@ extension NodeView {
     ///
     /// - Throws: `ProposeFailure` if no leader answered in time.
     func refresh() async throws {
-        let isCurrent = try await ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        let isCurrent = try await ask { broker, done in
             broker.confirmMetadata { done(.success($0)) }
         }
         guard isCurrent else { throw ProposeFailure.unavailable }
@@ -132,7 +135,7 @@ extension NodeView {
         for principal: Principal, in vhost: String, _ checks: @escaping @Sendable (Access, Topology) -> Void
     ) async throws {
         guard principal.authorization != nil else { return }
-        try await ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        try await ask { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             let access = Access(loop, principal, vhost: vhost)
             access.whenDecided({ checks(access, broker.topology) }, { done(.success(())) })
@@ -157,11 +160,11 @@ extension NodeView {
         _ start: @escaping @Sendable (Operations, NodeBroker, @escaping Operations.Answer<Value>) throws -> Void
     ) async throws -> Value {
         do {
-            return try await ask(within: NodeView.changeTimeoutAmount) { broker, done in
+            return try await ask { broker, done in
                 _ = try VirtualHosts.find(vhost, principal, broker)
                 guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
                 let access = Access(loop, principal, vhost: vhost)
-                let operations = Operations(access, within: NodeView.changeTimeout)
+                let operations = Operations(access, within: changeTimeout)
                 func attempt() {
                     do {
                         try start(operations, broker) { done($0.mapError { $0 }) }

@@ -38,7 +38,7 @@ struct UserChannel: Sendable {
     private func wait<Value: Sendable>(
         _ start: @escaping @Sendable (HTTPSession, @escaping Operations.Answer<Value>) -> Void
     ) async throws -> Value {
-        try await view.ask(within: NodeView.changeTimeoutAmount) { [session] _, done in
+        try await view.ask { [session] _, done in
             if let failure = session.value.failure { throw failure }
             session.value.onFailure = { done(.failure($0)) }
             start(session.value) { done($0.mapError { $0 }) }

@@ -115,6 +115,15 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
     }
 
+    @Test func staleNodeDeliversAnUnconfirmedReplyToANewServerNamedQueue() throws {
+        let (cluster, client) = start()
+        let caller = TestClient.open(cluster, node: 1)
+        caller.send(.queueDeclare(QueueDeclare(queue: "", exclusive: true)))
+        let name = String(try #require(caller.read().first).split(separator: " ")[1])
+        client.publish("reply", key: name)
+        #expect(cluster.queue(name)?.machine.messagesReady == 1)
+    }
+
     /// Without a metadata leader, the node cannot know that the queue is missing.
     @Test func missingQueueIs404OnlyIfTheMetadataIsCurrent() {
         let cluster = TestCluster()
@@ -124,6 +133,9 @@ import Topology
         cluster[1].isCurrent = { false }
         let other = TestClient.open(cluster)
         other.send(.basicGet(BasicGet(queue: "q")))
+        cluster.tick(59_000)
+        #expect(other.read() == [])
+        cluster.tick(1_000)
         #expect(
             other.read() == [
                 "channel.close 541 INTERNAL_ERROR - the cluster's metadata has no leader, or the leader did not "

@@ -23,7 +23,7 @@ extension Operations {
 
     /// Whether a node became unreachable so recently that queues still protect its consumers from takeover.
     private var isTakeoverPending: Bool {
-        gateway.messaging.unreachableSince.values.contains { gateway.now - $0 < TakeoverRetry.limit }
+        gateway.messaging.unreachableSince.values.contains { gateway.now - $0 < gateway.configuration.takeoverTimeout }
     }
 
     private func subscribe(

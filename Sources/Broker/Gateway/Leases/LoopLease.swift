@@ -27,8 +27,6 @@ package struct LeaseStatus: Equatable, Sendable {
 /// Enforces the node's metadata lease on one event loop. Commands wait while the lease has expired. A declaration waits
 /// until the deletion of an earlier queue of that name is fenced: no node with a lease can still use that queue.
 package final class LoopLease {
-    package static let fenceTimeout = Interval.seconds(10)
-
     private struct QueueName: Hashable {
         let vhost: Bytes
         let name: Bytes
@@ -123,7 +121,7 @@ package final class LoopLease {
         let barrier = max(unfencedDeletions[QueueName(record)] ?? .zero, record.isTransient ? .zero : snapshotIndex)
         guard barrier > status.fencedThrough, !gateway.planted(.declaresUnfenced) else { return answer(true) }
         waitingDeclarations.append(
-            Declaration(barrier: barrier, deadline: gateway.now + LoopLease.fenceTimeout, answer: answer))
+            Declaration(barrier: barrier, deadline: gateway.now + gateway.configuration.fenceTimeout, answer: answer))
     }
 
     func topologyChanged(_ changes: [TopologyChange]) {

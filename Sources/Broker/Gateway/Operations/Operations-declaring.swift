@@ -70,7 +70,7 @@ extension Operations {
             try Operations.checkNotReserved("queue", request.name)
             let isServerNamed = request.name.isEmpty
             if isServerNamed {
-                request.name = generatedName ?? gateway.uniqueName("amq.gen-")
+                request.name = generatedName ?? gateway.uniqueName(QueueRecord.generatedPrefix)
                 generatedName = request.name
             }
             try access.check(.configure, queue: request.name)

@@ -13,6 +13,8 @@ package struct Operations {
     /// The channel whose sessions carry queue commands, in order with its publishes; nil if the caller has none.
     let channel: GatewayChannel?
     private let age: RequestArrival
+    /// Until this time, a request that has changed nothing waits for the metadata's majority.
+    private let retryDeadline: Instant
     /// Whether the caller still waits. Once it is false, no further step starts and the answer may never be called.
     package let isAwaited: () -> Bool
 
@@ -22,12 +24,17 @@ package struct Operations {
         self.channel = channel
         self.age = age ?? channel.gateway.currentArrival
         self.isAwaited = isAwaited
+        // An operator is better served by a quick refusal that names the cause.
+        retryDeadline =
+            channel.connection.isManagementRequest
+            ? .zero : channel.gateway.now + channel.gateway.configuration.operationTimeout
     }
 
     /// For a caller that has no connection and waits at most `timeout`.
     package init(_ access: Access, within timeout: Interval) {
         self.access = access
         channel = nil
+        retryDeadline = .zero
         age = access.gateway.currentArrival
         let deadline = access.gateway.node.instant + timeout
         isAwaited = { access.gateway.node.instant < deadline }
@@ -70,8 +77,14 @@ package struct Operations {
     private func afterMetadataSync<Value>(_ answer: @escaping Answer<Value>, _ action: @escaping () -> Void) {
         gateway.confirmMetadata { isCurrent in
             guard isAwaited() else { return }
-            if isCurrent { action() } else { answer(.failure(.noMetadata)) }
+            if isCurrent { action() } else { retryOrRefuse(answer) { afterMetadataSync(answer, action) } }
         }
+    }
+
+    /// Gives up a moment before the channel's own timeout, whose message would not name the metadata.
+    private func retryOrRefuse<Value>(_ answer: @escaping Answer<Value>, _ retry: @escaping () -> Void) {
+        guard gateway.now + .milliseconds(500) < retryDeadline else { return answer(.failure(.noMetadata)) }
+        gateway.node.schedule(after: .milliseconds(20)) { if isAwaited() { retry() } }
     }
 
     /// Looks up a queue, checks the user's permission and calls `use`, which must answer.
@@ -101,7 +114,10 @@ package struct Operations {
         if let problem = command.problem { return answer(.failure(.conflict(problem))) }
         gateway.node.propose(command) { result in
             guard isAwaited() else { return }
-            guard case .success(let outcome) = result else { return answer(.failure(.noMetadata)) }
+            guard case .success(let outcome) = result else {
+                guard topology.outcome(ofRepeating: command) != nil else { return answer(.failure(.noMetadata)) }
+                return retryOrRefuse(answer) { propose(command, answer, done: done) }
+            }
             if let refusal = Refusal(outcome) { answer(.failure(refusal)) } else { done() }
         }
     }

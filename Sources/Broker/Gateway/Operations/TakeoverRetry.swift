@@ -1,4 +1,3 @@
-import NodeTypes
 import Primitives
 
 /// Retries a request for a resource that a client of an unreachable node holds, until the cluster has released it.
@@ -6,12 +5,8 @@ import Primitives
 /// The request may come from that same client, which has reconnected to this node and must not be locked out by its own
 /// old connection.
 struct TakeoverRetry {
-    /// The margin leaves time for an election, and for asking the other nodes whether they can reach that node.
-    static let limit = Takeover.delay + Interval.seconds(2)
-
     private var totalDelay = Interval.zero
-
-    var isExhausted: Bool { totalDelay >= TakeoverRetry.limit }
+    private(set) var isExhausted = false
 
     /// Runs the next attempt after a delay. The first delays are short, because a node whose process has exited is
     /// declared down within a fraction of a second.
@@ -19,6 +14,7 @@ struct TakeoverRetry {
         let pause = min(max(totalDelay, .milliseconds(50)), .milliseconds(500))
         var next = self
         next.totalDelay = totalDelay + pause
+        next.isExhausted = next.totalDelay >= operations.gateway.configuration.takeoverTimeout
         operations.gateway.node.schedule(after: pause) { [next] in
             if operations.isAwaited() && operations.channel?.hasEnded != true { attempt(next) }
         }

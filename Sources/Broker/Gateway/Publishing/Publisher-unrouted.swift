@@ -7,8 +7,13 @@ import Topology
 extension Publisher {
     /// Whether an unroutable message needs a metadata check: the client expects an answer, and the replica may lag.
     func mustVerifyUnroutable(_ age: RequestArrival?) -> Bool {
-        (mode != .unconfirmed || publish.mandatory) && !gateway.freshness.covers(age ?? gateway.currentArrival)
-            && !gateway.planted(.trustsOwnMetadata)
+        (mode != .unconfirmed || publish.mandatory || isForServerNamedQueue)
+            && !gateway.freshness.covers(age ?? gateway.currentArrival) && !gateway.planted(.trustsOwnMetadata)
+    }
+
+    /// The declaration of such a queue does not wait for the other nodes, so a reply may arrive before it.
+    private var isForServerNamedQueue: Bool {
+        head.withParts { exchange, key, _ in exchange.isEmpty && key.starts(with: QueueRecord.generatedPrefix.utf8) }
     }
 
     /// Routes the message again, once the login backend has answered and the metadata is as recent as the message.

@@ -82,7 +82,7 @@ package final class QueueHandles {
     ///   writes nothing to the log and does not keep the queue from expiring.
     package func counts(of record: QueueRecord, asDemand: Bool = false, _ answer: @escaping (CountsAnswer) -> Void) {
         guard let handle = existing(record.group) else { return answer(.queueGone) }
-        handle.requestCounts(deadline: gateway.now + BrokerConfiguration.countsTimeout, isDemand: asDemand, answer)
+        handle.requestCounts(deadline: gateway.now + gateway.configuration.countsTimeout, isDemand: asDemand, answer)
     }
 
     /// Runs `action` once the queue responds, so that a command is not left pending after its caller stops waiting.

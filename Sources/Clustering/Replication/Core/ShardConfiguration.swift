@@ -80,7 +80,7 @@ package struct ShardConfiguration: Sendable {
     /// Bytes read back from disk at once.
     package var readAhead = 1 << 20
     /// A metadata command from this node fails if it is not applied within this time.
-    package var topologyTimeout = Interval.seconds(10)
+    package var topologyTimeout: Interval { .seconds(10) + failureTimeout }
     /// The highest feature level that this node supports. Only the simulator lowers it, to act as an earlier release.
     package var featureLevel = FeatureLevel.newest
 

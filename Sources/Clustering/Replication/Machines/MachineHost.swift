@@ -35,7 +35,10 @@ package final class MachineHost {
     package var isMetadataCurrent: Bool { shard.isMetadataCurrent }
 
     /// Proposes a change of the metadata. The proposal may be lost.
-    package func propose(_ command: TopologyCommand) { _ = shard.propose(command, now: shard.now) }
+    package func propose(_ command: TopologyCommand, mayDefer: Bool = false) {
+        guard shard.isMain else { return shard.requests.append(.propose(command, mayDefer: mayDefer)) }
+        _ = shard.metadataProposer.propose(command, mayDefer: mayDefer)
+    }
 
     // MARK: Groups
 

@@ -15,8 +15,13 @@ protocol MetadataProposerHost: ShardContext {
 
 /// Sends this node's metadata commands to the metadata's leader until they are applied or expire.
 final class MetadataProposer {
+    private static let longestDeferral = Interval.milliseconds(2)
+
     private unowned let shard: any MetadataProposerHost
     private var requests = TopologyRequests()
+    /// The requests that are sent with the next one, or at `deferredUntil`.
+    private var deferred: [Bytes] = []
+    private var deferredUntil = Instant.distantFuture
     /// The highest feature level that this node has proposed as the metadata leader in `proposalTerm`.
     private var proposedLevel = FeatureLevel.floor
     private var proposalTerm = Term.zero
@@ -24,9 +29,10 @@ final class MetadataProposer {
 
     init(_ shard: any MetadataProposerHost) { self.shard = shard }
 
-    var nextDeadline: Instant { requests.nextDeadline }
+    var nextDeadline: Instant { min(requests.nextDeadline, deferredUntil) }
 
-    func propose(_ command: TopologyCommand) -> TopologyRequestID {
+    /// - Parameter mayDefer: whether the command may wait a moment to share the entry, and the sync, of the next one.
+    func propose(_ command: TopologyCommand, mayDefer: Bool = false) -> TopologyRequestID {
         invariant(shard.isMain, "only the main shard numbers metadata requests, or deduplication would drop some")
         let (id, encoded, isDue) = requests.add(
             command, node: shard.node, incarnation: shard.incarnation,
@@ -35,6 +41,9 @@ final class MetadataProposer {
         if encoded.withUnsafeBytes({ (try? TopologyRequest.validate($0)) == nil }) {
             requests.applied(id.counter)
             shard.output.topologyExpired.append(id.counter)
+        } else if isDue && mayDefer {
+            deferred.append(encoded)
+            deferredUntil = min(deferredUntil, shard.now + Self.longestDeferral)
         } else if isDue {
             forward([encoded])
         }
@@ -60,10 +69,15 @@ final class MetadataProposer {
     /// Sends the requests that were held back below the floor.
     func reachedFloor() { if shard.topologyLeader != shard.node { resend() } }
 
-    private func resend() { if !requests.isEmpty { forward(requests.encoded) } }
+    private func resend() {
+        deferred = []
+        if !requests.isEmpty { forward(requests.encoded) }
+    }
 
     /// No request may be applied below the floor. This node's log has the raise ahead of it, but another's may not.
-    private func forward(_ commands: [Bytes]) {
+    private func forward(_ newCommands: [Bytes]) {
+        let commands = deferred + newCommands
+        (deferred, deferredUntil) = ([], .distantFuture)
         guard let replica = shard.replicas[.topology], let leader = replica.knownLeader else { return }
         if leader == shard.node {
             for request in commands {
@@ -100,6 +114,7 @@ final class MetadataProposer {
     }
 
     func runTimers() {
+        if deferredUntil <= shard.now { forward([]) }
         guard requests.nextDeadline <= shard.now else { return }
         while let counter = requests.popExpired(now: shard.now) { shard.output.topologyExpired.append(counter) }
         forwardDue()

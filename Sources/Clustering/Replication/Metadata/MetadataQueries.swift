@@ -50,7 +50,7 @@ package final class MetadataQueries {
     /// - Returns: the query's ID in `ShardOutput.metadataAnswers`. The answer is false after a timeout.
     package func confirmMetadata(now: Instant) -> UInt64 {
         shard.now = now
-        let timeout = isLeaderSilent ? Self.shortTimeout : Self.leaderTimeout
+        let timeout = isLeaderSilent ? Self.shortTimeout : Self.leaderTimeout + shard.configuration.failureTimeout
         return startQuery(MetadataQuery(index: nil, laggingNodes: [], deadline: now + timeout)) { askLeader($0) }
     }
 
@@ -166,7 +166,10 @@ package final class MetadataQueries {
     // MARK: Progress
 
     /// Checks the queries without waiting for the next retry, because a node is down or the leader has changed.
-    func retryNow() { if !queries.isEmpty { nextDeadline = shard.now } }
+    func retryNow() {
+        if shard.topologyLeader != nil { isLeaderSilent = false }
+        if !queries.isEmpty { nextDeadline = shard.now }
+    }
 
     /// Answers the requests and queries that waited for the local replica to apply more entries.
     func metadataAdvanced() {

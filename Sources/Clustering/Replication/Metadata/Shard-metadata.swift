@@ -10,7 +10,7 @@ extension Shard {
     package func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID {
         self.now = now
         if isMain { return metadataProposer.propose(command) }
-        requests.append(.propose(command))
+        requests.append(.propose(command, mayDefer: false))
         return .none
     }
 

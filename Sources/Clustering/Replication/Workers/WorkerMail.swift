@@ -59,7 +59,7 @@ enum WorkerInput: Sendable {
 }
 
 enum WorkerRequest: Sendable {
-    case propose(TopologyCommand)
+    case propose(TopologyCommand, mayDefer: Bool)
     /// Asks the main shard to write or send the lists of past node starts, which expose a disk restored from a backup.
     /// The worker holds back its entries and messages until that is done.
     case startHistories(StartHistoryRequest, id: UInt64)

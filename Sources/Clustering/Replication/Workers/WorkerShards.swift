@@ -256,7 +256,7 @@ package final class WorkerShards {
 
     private func handle(_ request: WorkerRequest, of worker: Int, frame: UInt64, _ effects: inout WorkerEffects) {
         switch request {
-        case .propose(let command): _ = shard.metadataProposer.propose(command)
+        case .propose(let command, let mayDefer): _ = shard.metadataProposer.propose(command, mayDefer: mayDefer)
         case .startHistories(let needs, let id):
             shard.startHistories.noteDurable(frame: frame)
             shard.startHistories.handleRequest(needs)

@@ -91,4 +91,7 @@ package struct QueueRecord: Hashable, Sendable {
     }
 
     package var isExclusive: Bool { exclusiveOwner != nil }
+    /// Clients cannot declare such a name, so it is never used twice.
+    package var isServerNamed: Bool { name.utf8.starts(with: Self.generatedPrefix.utf8) }
+    package static let generatedPrefix = "amq.gen-"
 }

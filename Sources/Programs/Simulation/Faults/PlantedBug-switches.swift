@@ -152,6 +152,7 @@ extension PlantedBug {
         case .topicWaitsAfterPause: .waitsAfterEveryPause
         case .partitionHidden: .hidesPartitions
         case .staleRepeatAnswered: .repeatsUnconfirmed
+        case .unboundBeforeFence: .removesUnfenced
         case .alarmedNodeChosen: .placesOnAlarmedNodes
         case .alarmsKeptOnMainLoop: .keepsAlarmsOnMainLoop
         case .leaderGuessed: .guessesLeader

@@ -316,4 +316,6 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case reclaimedMessageSettled = "reclaimed-message-settled"
     /// A transaction commits although another consumer has a message that it acknowledges.
     case reclaimedMessageCommitted = "reclaimed-message-committed"
+    /// An unbind is answered while another node can still answer the binding's repetition from its stale metadata.
+    case unboundBeforeFence = "unbound-before-fence"
 }

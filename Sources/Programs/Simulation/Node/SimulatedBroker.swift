@@ -35,6 +35,7 @@ final class SimulatedBroker {
         let delay = process.simulation.plan.load.isSteady ? .microseconds(100) : process.simulation.options.loopDelay
         executors = (0..<count).map { _ in SimulatedLoop(process, longestDelay: delay, seed: random.next()) }
         var configuration = process.simulation.plan.load.limits.broker(on: process.node)
+        configuration.failureTimeout = process.shard.failureTimeout
         if process.simulation.transactions != nil { configuration.maxMessageSize = TransactionWorkload.maxMessageSize }
         if process.simulation.retryCycle != nil { configuration.deadLetterWindow = RetryCycle.deadLetterWindow }
         if process.simulation.mqtt != nil || configuration.mqtt.hasListener {

@@ -222,6 +222,30 @@ struct WaitScenarios: SimulationComponent {
         try require(
             topology.exchange(name, vhost: "/") != nil && hasBinding("old", in: topology),
             "\(laggingNode) answered a declaration that had no effect after a deletion")
+
+        // The lagging node still has its lease when it is cut off, and may repeat declarations from memory.
+        for (removal, request) in zip(removals, requests) {
+            try script.settle()
+            try script.sleep(.seconds(3))
+            try finish(begin(on: laggingNode, request), "a repetition", within: Self.slowSync / 2)
+            setCut(true)
+            try finish(begin(on: laggingNode, request), "a repetition under a lease", within: Self.slowSync / 2)
+            try finish(begin(on: leader, sendRequest(removal)), "a deletion", within: .seconds(2))
+            let timing = try begin(on: laggingNode, request)
+            try script.sleep(.milliseconds(100))
+            setCut(false)
+            try finish(timing, "a declaration after a deletion", within: .seconds(5))
+            try require(
+                topology.exchange(name, vhost: "/") != nil && hasBinding("old", in: topology),
+                "\(laggingNode) answered from memory after a deletion")
+        }
+
+        for node in others { script.kill(node) }
+        try script.sleep(.seconds(1))
+        let waiting = try requests.prefix(2).map { try begin(on: leader, $0) }
+        try script.sleep(.seconds(20))
+        for node in others { simulation.start(node) }
+        for timing in waiting { try finish(timing, "a repetition without a majority", within: .seconds(30)) }
     }
 
     /// The leader's disk is fast, and its busy queues offer more than the followers' disks can write.

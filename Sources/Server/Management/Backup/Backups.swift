@@ -127,8 +127,8 @@ struct Backups {
 
     private func pause(_ queue: QueueRecord, until end: WallTime, user: String) async throws -> RestoredPause {
         guard try await view.read({ end > $0.clusterTime }) else { return RestoredPause(paused: false) }
-        let deadline = Instant.now + NodeView.changeTimeout
-        let exists: Bool = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        let deadline = Instant.now + view.changeTimeout
+        let exists: Bool = try await view.ask { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             try QueuePauser(loop).pause(
                 queue, until: end, user: user, while: { Instant.now < deadline }, { done(.success($0)) })
@@ -149,7 +149,7 @@ struct Backups {
         try context.principal.checkAdministrator()
         guard try context.part("name") == QueueRecord.delayQueueName else { return try await queue(context) }
         let vhost = try context.part("vhost")
-        return try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        return try await view.ask { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             broker.propose(.declareQueue(QueueDeclaration(delayQueueOf: vhost, on: loop))) { result in
                 switch result {
@@ -167,7 +167,7 @@ struct Backups {
     }
 
     private func hold(_ queue: QueueRecord, for lease: Interval) async throws -> HoldView {
-        try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        try await view.ask { broker, done in
             broker.holdForwarding(of: queue.group, for: lease) { answer in
                 guard case .held(let id) = answer else { return done(.failure(Backups.notLeaderError(queue))) }
                 done(.success(HoldView(hold: id)))
@@ -176,7 +176,7 @@ struct Backups {
     }
 
     private func open(_ queue: QueueRecord, under hold: UInt64?) async throws -> ImageView {
-        let answer: QueueImageAnswer = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        let answer: QueueImageAnswer = try await view.ask { broker, done in
             broker.openImage(of: queue.group, hold: hold) { done(.success($0)) }
         }
         guard case .opened(let image) = answer else { throw Backups.notLeaderError(queue) }
@@ -201,7 +201,7 @@ struct Backups {
     }
 
     private func read(_ id: UInt64, from position: Int, of queue: QueueRecord) async throws -> ByteBuffer {
-        let part: QueueImagePart = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        let part: QueueImagePart = try await view.ask { broker, done in
             broker.readImage(id, of: queue.group, from: position) { answer in
                 switch answer {
                 case .part(let part): done(.success(part))
@@ -243,7 +243,7 @@ struct Backups {
                     id: PublishingID(publisher: first.publisher, number: first.number + UInt64(position)))
             }
         }
-        let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        let outcome: RestorationOutcome = try await view.ask { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
             let admitted = messages.admitted()
             loop.restore(admitted, into: queue.group, adoptsKeys: true) { done(.success($0)) }

@@ -92,7 +92,7 @@ struct StreamBackupRoutes {
         on stream: QueueRecord,
         _ work: @escaping @Sendable (StreamBackups, @escaping StreamBackups.Answer<Value>) -> Void
     ) async throws -> Value {
-        let result: Result<Value, StreamBackupFailure> = try await view.ask(within: NodeView.changeTimeoutAmount) {
+        let result: Result<Value, StreamBackupFailure> = try await view.ask {
             broker, done in
             guard let loop = broker.loop else { return done(.success(.failure(.unavailable))) }
             work(StreamBackups(loop)) { done(.success($0)) }

@@ -105,7 +105,7 @@ struct DefinitionsImport {
     }
 
     private func apply(_ steps: [DefinitionStep]) async throws {
-        try await view.ask(within: NodeView.changeTimeoutAmount) {
+        try await view.ask {
             (broker, done: @escaping (Result<Void, any Error>) -> Void) in
             // The dry run has already reported these refusals.
             var refusals: [DefinitionsRefusal] = []

@@ -123,7 +123,7 @@ struct RequestAuthentication: RouterMiddleware {
 
     /// - Returns: the principal and, for a stored user, its record at the time of the login.
     private func logIn(_ login: LoginRequest) async throws -> (Principal, UserRecord?) {
-        try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        try await view.ask { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             // Refuse before checking the password, or login throttling would reveal a correct guess to a remote client.
             if login.client.origin != .loopback,

@@ -23,19 +23,21 @@ struct MQTTStorePath: Sendable {
     }
 
     func ask(_ query: MQTTStoreQuery) async throws -> MQTTStoreAnswer {
-        let answer = try await askWithoutMetadataSync(query, within: NodeView.changeTimeoutAmount)
+        let answer = try await askWithoutMetadataSync(query)
         guard answer == .noStore, try await record() != nil else { return answer }
-        return try await askWithoutMetadataSync(query, within: NodeView.changeTimeoutAmount)
+        return try await askWithoutMetadataSync(query)
     }
 
     /// Queries without syncing the metadata, so a newly created MQTT store may be reported as missing.
-    func askWithoutMetadataSync(_ query: MQTTStoreQuery, within limit: TimeAmount) async throws -> MQTTStoreAnswer {
+    func askWithoutMetadataSync(_ query: MQTTStoreQuery, within limit: TimeAmount? = nil) async throws
+        -> MQTTStoreAnswer
+    {
         try await withRouter(within: limit) { router, done in router.ask(query, in: vhost, done) }
     }
 
     /// Submits commands, creating the MQTT store if necessary.
     func submit(_ commands: [MQTTStoreCommand]) async throws -> [MQTTStoreOutcome] {
-        try await withRouter(within: NodeView.changeTimeoutAmount) { router, done in
+        try await withRouter { router, done in
             router.submit(commands, in: vhost, done)
         }
     }
@@ -49,7 +51,7 @@ struct MQTTStorePath: Sendable {
 
     /// - Parameter start: returns false if the store is congested.
     private func withRouter<Value: Sendable>(
-        within limit: TimeAmount, _ start: @escaping @Sendable (MQTTRouter, @escaping (Value) -> Void) -> Bool
+        within limit: TimeAmount? = nil, _ start: @escaping @Sendable (MQTTRouter, @escaping (Value) -> Void) -> Bool
     ) async throws -> Value {
         let unavailable = HTTPError(
             .serviceUnavailable, message: "the MQTT store of virtual host '\(vhost)' is overloaded or has no leader")

@@ -33,7 +33,7 @@ struct MessageBrowser {
             throw HTTPError(.badRequest, message: "'\(queue.name)' is a stream, whose messages are read by offset")
         }
         var scan = LeaderScan(queue: queue.group, selection: selection, goal: goal, limit: limit)
-        var page = try await run(scan, retryingUntil: .now + NodeView.changeTimeout)
+        var page = try await run(scan, retryingUntil: .now + view.changeTimeout)
         scan.selection.end = page.end
         while let next = page.next, !page.isFull(limit: limit), Instant.now < deadline {
             scan.selection.after = next

@@ -88,8 +88,8 @@ struct MessageEdits {
     private func send(_ action: MessageEdit.Action, in status: MessageStatus, ids: [MessageID], to group: GroupID)
         async throws -> [MessageID]
     {
-        let deadline = Instant.now + NodeView.changeTimeout
-        let changed: [MessageID]? = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        let deadline = Instant.now + view.changeTimeout
+        let changed: [MessageID]? = try await view.ask { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             MessageEditor(loop, queue: group).edit(
                 action, in: status, ids: ids, mustFit: true, while: { Instant.now < deadline }, { done(.success($0)) })
@@ -177,8 +177,8 @@ struct MessageEdits {
     }
 
     private func cancel(_ key: JobKey, in queue: QueueRecord) async throws -> Bool {
-        let deadline = Instant.now + NodeView.changeTimeout
-        let isRemoved: Bool? = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        let deadline = Instant.now + view.changeTimeout
+        let isRemoved: Bool? = try await view.ask { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             MessageEditor(loop, queue: queue.group).cancel(
                 key, while: { Instant.now < deadline }, { done(.success($0)) })

@@ -151,7 +151,7 @@ struct MessageImports {
 
     /// Returns the number of messages that the queue refused.
     private func publish(_ messages: [RestoredMessage], to queue: QueueRecord) async throws -> Int {
-        let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        let outcome: RestorationOutcome = try await view.ask { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
             // A publish cannot be withdrawn, so repeated requests must not pile up at a queue without a leader.
             loop.queues.counts(of: queue) { answer in

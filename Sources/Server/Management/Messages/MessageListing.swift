@@ -79,7 +79,7 @@ struct MessageListing {
     /// Reads the delivery order once, and then the messages of each run of ascending IDs.
     private mutating func listNextDeliveries() async throws -> BrowseRoutes.Answer {
         var orderPage = try await browser.page(of: queue, selection, limit: count, goal: .deliveryOrder, until: .now)
-        let deadline = Instant.now + NodeView.changeTimeout
+        let deadline = Instant.now + browser.view.changeTimeout
         var rest = orderPage.order[...]
         while !rest.isEmpty, size < Self.peekSizeLimit, Instant.now < deadline {
             let ascendingRun = rest.prefix(1 + zip(rest, rest.dropFirst()).prefix { $0 < $1 }.count)

@@ -70,7 +70,7 @@ struct MoveTarget: Sendable {
         let numbers = try await view.askAllNodes(request).joined().first
         guard numbers == nil, areRequired else { return numbers }
         // Wait until the queue has elected a leader.
-        let exists: Bool = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        let exists: Bool = try await view.ask { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             let isKnown = broker.topology.queue(queue.name, vhost: queue.vhost)?.group == queue.group
             guard isKnown else { return done(.success(false)) }

@@ -154,11 +154,11 @@ struct SelectedMove {
     private func attempt(_ batch: [Candidate], to target: MoveTarget, defersWaiting: Bool, _ report: inout ChangeReport)
         async throws -> [Candidate]
     {
-        let (source, status, deadline) = (source, change.selection.state, Instant.now + NodeView.changeTimeout)
+        let (source, status, deadline) = (source, change.selection.state, Instant.now + view.changeTimeout)
         let order = MoveOrder(destination: target.queue.id, address: target.address, mustFit: true)
         let outcome: MoveOutcome
         do {
-            outcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+            outcome = try await view.ask { broker, done in
                 guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
                 MessageMover(loop, from: source, in: status, order).move(
                     batch.map(\.moving), while: { Instant.now < deadline }, { done(.success($0)) })

@@ -54,7 +54,7 @@ struct QueuePeek {
             let messagesThatFit = min(max((limit - size) / max(largestSize, 1), 1), QueuePeek.batchSizes.upperBound)
             let count = min(options.count - peekedMessages.count, messagesThatFit)
             let skipped = readCount
-            let batch: [PeekedMessage]? = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+            let batch: [PeekedMessage]? = try await view.ask { broker, done in
                 guard let loop = broker.loop else { return done(.success(nil)) }
                 loop.peek(at: queue, skipping: skipped, count: count) { done(.success($0)) }
             }

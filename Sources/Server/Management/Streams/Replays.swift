@@ -160,7 +160,7 @@ struct Replays {
     ///
     /// - Returns: how many messages the queue refused, and why; nil if it accepted all.
     private func store(_ messages: [RestoredMessage], in queue: QueueRecord) async throws -> (Int, String)? {
-        let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeTimeoutAmount) { broker, done in
+        let outcome: RestorationOutcome = try await view.ask { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
             loop.restore(messages, into: queue.group, mustFit: queue.type != .stream) { done(.success($0)) }
         }

@@ -45,8 +45,8 @@ struct StreamPath: Sendable {
 
     /// Reads at most `limit` records, and at most about 1 MiB.
     func read(from position: StreamPosition, limit: Int) async throws -> ReadBatch {
-        let (start, end, chunks) = try await runOperation {
-            $0.readOnce($1, from: position, timeout: StreamPath.readTimeout, $2)
+        let (start, end, chunks) = try await runOperation { [timeout = StreamPath.readTimeout + view.failureTimeout] in
+            $0.readOnce($1, from: position, timeout: timeout, $2)
         }
         // Converting messages takes time, so it is done here rather than on the broker's loop.
         var records: [StreamRecord] = []
