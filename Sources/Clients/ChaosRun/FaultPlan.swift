@@ -73,7 +73,7 @@ package struct FaultPlan: Sendable {
         remainingKinds = first + self.kinds.filter { !first.contains($0) }.shuffled(using: &random)
     }
 
-    /// Whether the faults are meant for AMQP connections. Node faults alone also suit clients that the relay cannot see.
+    /// Whether the faults are meant for AMQP connections. Node faults also suit clients that the relay cannot see.
     var needsClient: Bool { isDefault || kinds.allSatisfy { if case .connection = $0 { true } else { false } } }
 
     package mutating func next() -> RunFault {

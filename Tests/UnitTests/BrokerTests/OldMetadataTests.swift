@@ -134,7 +134,7 @@ import Topology
         let other = TestClient.open(cluster)
         other.send(.basicGet(BasicGet(queue: "q")))
         cluster.tick(59_000)
-        #expect(other.read() == [])
+        #expect(other.read() == ["heartbeat"])
         cluster.tick(1_000)
         #expect(
             other.read() == [

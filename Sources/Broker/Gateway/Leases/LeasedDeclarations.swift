@@ -51,7 +51,7 @@ extension Topology {
 }
 
 extension TopologyCommand {
-    /// Whether the answer can tell a client that an exchange or a binding was removed, by this command or an earlier one.
+    /// Whether the answer can tell a client that an exchange or a binding was removed, now or earlier.
     package var mayRevealRemoval: Bool {
         switch self {
         case .unbind, .deleteExchange, .deleteQueue, .deleteVirtualHost, .declareExchange, .putVirtualHost: true

@@ -23,7 +23,8 @@ import Topology
         let nodes = ToyNodes.registered()
         nodes.cut(NodeID(3))
         let request = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
-        nodes.advance(milliseconds: 1_500)
+        // The limit is two seconds, and the failure timeout of one.
+        nodes.advance(milliseconds: 2_500)
         #expect(nodes.metadataAnswers[request] == nil)
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.metadataAnswers[request] == false)
