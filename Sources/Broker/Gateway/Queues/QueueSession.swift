@@ -285,6 +285,7 @@ final class QueueSession: QueueSessionDelegate {
         let sequence =
             isExempt ? handle.client.takeMessage(id, afterAtMost: length) : handle.client.get(id, autoAck: autoAck)
         wait(for: sequence) { [self] result in
+            invariant(isExempt || pendingGets.isEmpty, "only an operator's session has several gets at a time")
             switch result {
             case .outcome(.got(let number, let remaining)):
                 let retry = { [unowned self] in get(autoAck: autoAck, afterAtMost: length, answer) }
