@@ -128,7 +128,7 @@ add(
         module("Messages", ["AMQP", "AMQP10", "MQTT", "Primitives"]),
         module("STOMP", ["Primitives"]),
         module("StreamProtocol", ["Primitives"]),
-        module("ManagementFormat", ["Primitives"], offMessagePath),
+        module("ManagementFormat", ["Primitives"]),
     ])
 
 add(

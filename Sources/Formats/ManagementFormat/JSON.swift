@@ -94,40 +94,64 @@ extension JSON: Encodable {
 
 extension JSON: CustomStringConvertible {
     /// The JSON text (RFC 8259), with the members of objects sorted by name.
-    package var description: String {
+    package var description: String { String(decoding: utf8, as: UTF8.self) }
+
+    /// The bytes of `description`.
+    package var utf8: [UInt8] {
+        var text: [UInt8] = []
+        write(to: &text)
+        return text
+    }
+
+    private func write(to text: inout [UInt8]) {
         switch self {
-        case .null: "null"
-        case .bool(let value): value ? "true" : "false"
-        case .integer(let value): "\(value)"
-        case .unsigned(let value): "\(value)"
-        case .number(let value): value.isFinite ? "\(value)" : "null"
-        case .string(let text): JSON.quoted(text)
-        case .array(let elements): "[" + elements.map(\.description).joined(separator: ",") + "]"
+        case .null: text += "null".utf8
+        case .bool(let value): text += value.description.utf8
+        case .integer(let value): text += value.description.utf8
+        case .unsigned(let value): text += value.description.utf8
+        case .number(let value): text += (value.isFinite ? value.description : "null").utf8
+        case .string(let value): JSON.quote(value, to: &text)
+        case .array(let elements):
+            text.append(UInt8(ascii: "["))
+            for (index, element) in elements.enumerated() {
+                if index > 0 { text.append(UInt8(ascii: ",")) }
+                element.write(to: &text)
+            }
+            text.append(UInt8(ascii: "]"))
         case .object(let members):
-            "{"
-                + members.sorted { $0.key < $1.key }.map { "\(JSON.quoted($0.key)):\($0.value)" }
-                .joined(separator: ",") + "}"
+            text.append(UInt8(ascii: "{"))
+            for (index, member) in members.sorted(by: { $0.key < $1.key }).enumerated() {
+                if index > 0 { text.append(UInt8(ascii: ",")) }
+                JSON.quote(member.key, to: &text)
+                text.append(UInt8(ascii: ":"))
+                member.value.write(to: &text)
+            }
+            text.append(UInt8(ascii: "}"))
         }
     }
 
-    private static func quoted(_ text: String) -> String {
-        if JSONText.endOfPlainText(in: Array(text.utf8), from: 0) == text.utf8.count { return "\"" + text + "\"" }
-        var result = "\""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"": result += "\\\""
-            case "\\": result += "\\\\"
-            case "\n": result += "\\n"
-            case "\r": result += "\\r"
-            case "\t": result += "\\t"
-            // JSON allows DEL and the C1 controls, but a terminal would act on them.
-            case _ where scalar.value < 0x20 || (scalar.value >= 0x7F && scalar.value < 0xA0):
-                let digits = String(scalar.value, radix: 16)
-                result += "\\u" + String(repeating: "0", count: 4 - digits.count) + digits
-            default: result.unicodeScalars.append(scalar)
-            }
+    private static func quote(_ value: String, to text: inout [UInt8]) {
+        text.append(UInt8(ascii: "\""))
+        let start = text.count
+        text += value.utf8
+        if JSONText.endOfPlainText(in: text, from: start) < text.count {
+            text.removeSubrange(start...)
+            for scalar in value.unicodeScalars { escape(scalar, to: &text) }
         }
-        return result + "\""
+        text.append(UInt8(ascii: "\""))
+    }
+
+    private static func escape(_ scalar: Unicode.Scalar, to text: inout [UInt8]) {
+        switch scalar {
+        case "\"", "\\": text += [UInt8(ascii: "\\"), UInt8(ascii: scalar)]
+        case "\n": text += #"\n"#.utf8
+        case "\r": text += #"\r"#.utf8
+        case "\t": text += #"\t"#.utf8
+        // JSON allows DEL and the C1 controls, but a terminal would act on them.
+        case "\0"..<" ", "\u{7F}"..<"\u{A0}":
+            text += ((scalar.value < 0x10 ? #"\u000"# : #"\u00"#) + String(scalar.value, radix: 16)).utf8
+        default: UTF8.encode(scalar) { text.append($0) }
+        }
     }
 }
 

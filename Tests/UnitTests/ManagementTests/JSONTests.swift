@@ -28,6 +28,34 @@ import Topology
         #expect(String(decoding: encoded, as: UTF8.self) == "[null,0.5]")
     }
 
+    private struct Sample: Encodable {
+        enum Shape: Encodable { case point, line(length: Int8), pair(UInt16, [Float]) }
+        enum Colour: String, Encodable { case red }
+
+        var text = "quote \" slash / line \n é"
+        var absent: Int?
+        var optionals: [Int32?] = [1, nil]
+        var numbers = [0, -1.5, 2, 1e300]
+        var largest = UInt64.max
+        var smallest = Int.min
+        var shapes = [Shape.point, .line(length: -3), .pair(7, [0.5])]
+        var colours = ["a": Colour.red]
+        var flagsByNumber = [4: true]
+        var empty: [[String: UInt8]] = [[:]]
+        var nested: JSON = ["rate": .number(1), "list": [.null, []]]
+    }
+
+    @Test func encodesAsFoundationDoes() throws {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        #expect(try JSON(of: Sample()).description == String(decoding: try encoder.encode(Sample()), as: UTF8.self))
+    }
+
+    @Test func encodesOnlyTheWantedMembers() throws {
+        let json = try JSON(of: Sample(), members: ["colours", "absent"])
+        #expect(json.description == #"{"colours":{"a":"red"}}"#)
+    }
+
     @Test func convertsTopologyArguments() {
         let arguments: TopologyArguments = [
             "x-max-length": .int(5), "x-match": .string("all"), "list": .list([.bool(true), .void]),

@@ -94,8 +94,7 @@ struct LoginRoutes {
         let id = try body.text(of: "resource")
         guard let login = logins.providers.first(where: { $0.id == id }) else { throw HTTPError(.notFound) }
         do {
-            let content = JSONAnswer(value: try await step(login, body))
-            var response = try AnswerEncoder.plain.encode(content, from: request, context: context)
+            var response = Response(json: try await step(login, body))
             response.headers[.cacheControl] = "no-store"
             return response
         } catch let refusal as LoginRefusal {

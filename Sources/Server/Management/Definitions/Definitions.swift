@@ -47,10 +47,7 @@ struct Definitions {
         let isUnfiltered = try ListQuery(request).isPlain
         var response =
             isUnfiltered
-            ? Response(
-                status: .ok, headers: [.contentType: "application/json; charset=utf-8"],
-                body: ResponseBody(byteBuffer: ByteBuffer(string: document.description)))
-            : try context.responseEncoder.encode(document, from: request, context: context)
+            ? Response(json: document) : try context.responseEncoder.encode(document, from: request, context: context)
         if let name = request.uri.queryParameters["download"] {
             response.headers[.contentDisposition] = "attachment; filename=\"\(String(name).percentEncoded)\""
         }

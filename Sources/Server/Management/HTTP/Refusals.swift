@@ -1,17 +1,13 @@
 import Gateway
 import GatewayHost
 import Hummingbird
+import ManagementFormat
 import NIOCore
 import NodeRuntime
 import Topology
 
 /// Formats errors as RabbitMQ does: `{"error": "Object Not Found", "reason": "Not Found"}`.
 struct Refusals: RouterMiddleware {
-    private struct Body: ResponseEncodable {
-        var error: String
-        var reason: String
-    }
-
     func handle(
         _ request: Request, context: ManagementContext,
         next: (Request, ManagementContext) async throws -> Response
@@ -19,34 +15,30 @@ struct Refusals: RouterMiddleware {
         do {
             return try await next(request, context)
         } catch let error as HTTPError {
-            return try refuse(error.status, error.body, error.headers, request, context)
+            return refuse(error.status, error.body, error.headers, request)
         } catch let refusal as Refusal {
             let error = HTTPError(refusal)
-            return try refuse(error.status, error.body, [:], request, context)
+            return refuse(error.status, error.body, [:], request)
         } catch ProposeFailure.unavailable {
-            return try refuse(
-                .serviceUnavailable,
-                "the cluster's metadata has no leader, or the leader did not respond in time; the change may "
-                    + "still take effect",
-                [:],
-                request, context)
+            return unavailable("the cluster's metadata has no leader, or the leader did not respond in time", request)
         } catch is NodeView.Timeout {
-            return try refuse(
-                .serviceUnavailable, "the request timed out; it may still take effect", [:], request,
-                context)
+            return unavailable("the request timed out, as it does while a majority of the nodes is down", request)
         } catch let error as NIOTooManyBytesError {
-            return try refuse(
-                .contentTooLarge, "the request is larger than \(error.maxBytes ?? context.maxUploadSize) bytes", [:],
-                request, context)
+            let limit = error.maxBytes ?? context.maxUploadSize
+            return refuse(.contentTooLarge, "the request is larger than \(limit) bytes", [:], request)
         }
     }
 
-    private func refuse(
-        _ status: HTTPResponse.Status, _ reason: String?, _ headers: HTTPFields, _ request: Request,
-        _ context: ManagementContext
-    ) throws -> Response {
-        let body = Body(error: Refusals.errorName(status), reason: reason ?? status.reasonPhrase)
-        var response = try AnswerEncoder.plain.encode(body, from: request, context: context)
+    private func unavailable(_ cause: String, _ request: Request) -> Response {
+        let isRead = [.get, .head].contains(request.method)
+        return refuse(.serviceUnavailable, isRead ? cause : cause + "; the change may still take effect", [:], request)
+    }
+
+    private func refuse(_ status: HTTPResponse.Status, _ reason: String?, _ headers: HTTPFields, _ request: Request)
+        -> Response
+    {
+        let error = Refusals.errorName(status)
+        var response = Response(json: ["error": .string(error), "reason": .string(reason ?? status.reasonPhrase)])
         response.status = status
         for field in headers { response.headers[field.name] = field.value }
         return request.method == .head ? response.createHeadResponse() : response

@@ -1,23 +1,15 @@
-import Foundation
 import Hummingbird
 import ManagementFormat
+import NIOCore
 
 /// Encodes responses as JSON with sorted keys, so that the output is deterministic. Applies the request's `ListQuery`.
 struct AnswerEncoder: ResponseEncoder {
-    /// The encoder for responses that ignore column selection, sorting and paging.
-    static var plain: JSONEncoder {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        return encoder
-    }
-
     func encode(_ value: some Encodable, from request: Request, context: some RequestContext) throws -> Response {
-        let encoder = AnswerEncoder.plain
         let query = [.get, .head].contains(request.method) ? try ListQuery(request) : nil
         guard let query, !query.isPlain, let answer = try query.apply(to: value) else {
-            return try encoder.encode(value, from: request, context: context)
+            return Response(json: try JSON(of: value))
         }
-        return try encoder.encode(answer, from: request, context: context)
+        return Response(json: answer)
     }
 }
 
@@ -33,8 +25,11 @@ struct JSONAnswer: ResponseEncodable {
     func encode(to encoder: any Encoder) throws { try value.encode(to: encoder) }
 }
 
-extension JSON {
-    init(of value: some Encodable) throws {
-        self = try JSONText.value(inBytes: try JSONEncoder().encode(value))
+extension Response {
+    /// A response that ignores column selection, sorting and paging.
+    init(json: JSON) { self.init(jsonText: ResponseBody(byteBuffer: ByteBuffer(bytes: json.utf8))) }
+
+    init(jsonText: ResponseBody) {
+        self.init(status: .ok, headers: [.contentType: "application/json; charset=utf-8"], body: jsonText)
     }
 }

@@ -98,8 +98,7 @@ package struct ListQuery: Sendable {
     /// - Throws: 400 for a page out of range.
     package func apply(_ items: [some Encodable]) throws -> JSON {
         func encode(_ indexes: some Collection<Int>, only paths: [[String]]) throws -> [JSON] {
-            if let items = items as? [JSON] { return indexes.map { items[$0].narrowed(to: paths) } }
-            return try JSON.rows(of: indexes.map { items[$0] }, columns: paths)
+            try JSON.rows(of: indexes.map { items[$0] }, columns: paths)
         }
         var order = Array(items.indices)
         if sortFields.isEmpty && page?.name == nil {
@@ -181,10 +180,8 @@ extension JSON {
 
     /// Encodes only the fields at these paths of each item, or all fields if `columns` is empty.
     static func rows(of items: [some Encodable], columns: [[String]]) throws -> [JSON] {
-        guard !columns.isEmpty else { return try JSON(of: items).array ?? [] }
-        let members = Set(columns.compactMap(\.first))
-        let rows = try JSON(of: items.map { Projection(value: $0, members: members) }).array ?? []
-        return rows.map { $0.narrowed(to: columns) }
+        let members = columns.isEmpty ? nil : Set(columns.compactMap(\.first))
+        return try items.map { try JSON(of: $0, members: members).narrowed(to: columns) }
     }
 
     /// Keeps only the fields at these paths, or all fields if `columns` is empty.

@@ -13,6 +13,8 @@ import Topology
 
 /// The queue statistics that only nodes with a replica know.
 struct QueueStatistics: Codable, Sendable {
+    private static let timeFormat = Date.ISO8601FormatStyle(includingFractionalSeconds: true)
+
     var group: UInt64
     var messages_ready: Int
     var messages_unacknowledged: Int
@@ -90,7 +92,7 @@ struct QueueStatistics: Codable, Sendable {
         idle_since = details.idleSince.map { moment in
             let milliseconds = broker.clusterMilliseconds(at: max(moment, broker.replication.startedAt), WallClock())
             let date = Date(timeIntervalSince1970: Double(milliseconds) / 1_000)
-            return date.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true)).dropLast() + "+00:00"
+            return QueueStatistics.timeFormat.format(date).dropLast() + "+00:00"
         }
         let traffic = status.traffic
         let rates = status.rates

@@ -55,7 +55,7 @@ struct QueueView: ResponseEncodable, Sendable {
         case "message_bytes": .integer(Int64(details.message_bytes ?? 0))
         case "consumers": .integer(Int64(summary.consumers ?? 0))
         case "message_stats": (summary.message_stats ?? .null)[path: path.dropFirst()]
-        default: (try? JSON(of: self))?[path: path] ?? .null
+        default: (try? JSON(of: self, members: Set(path.prefix(1))))?[path: path] ?? .null
         }
     }
 

@@ -82,21 +82,16 @@ struct Queues {
 
     /// Encodes a batch of queues at a time, because encoding takes many times the memory of the resulting text.
     private func largeListResponse(of selection: QueueSelection, columns: [[String]]) async throws -> Response {
-        let encoder = AnswerEncoder.plain
         var reader = QueueReader(view, count: selection.items.count)
         var parts = [ByteBuffer(string: "[")]
         for batch in selection.items.batches(of: ScanLanes.minQueueCount) {
             let queues = try await reader.describe(selection.records(of: batch))
-            let array =
-                columns.isEmpty
-                ? try encoder.encode(queues) : try encoder.encode(JSON.rows(of: queues, columns: columns))
+            let array = JSON.array(try JSON.rows(of: queues, columns: columns)).utf8
             if parts.count > 1 { parts.append(ByteBuffer(string: ",")) }
-            parts.append(array.dropFirst().dropLast().withUnsafeBytes { ByteBuffer(bytes: $0) })
+            parts.append(ByteBuffer(bytes: array.dropFirst().dropLast()))
         }
         parts.append(ByteBuffer(string: "]"))
-        return Response(
-            status: .ok, headers: [.contentType: "application/json; charset=utf-8"],
-            body: ResponseBody(contentsOf: parts))
+        return Response(jsonText: ResponseBody(contentsOf: parts))
     }
 
     private func list(
