@@ -30,9 +30,16 @@ package struct Exposition: Sendable {
     package mutating func family(
         _ kind: Kind, _ name: String, _ help: String, _ samples: [(labels: Labels, value: Double)]
     ) {
+        family(kind, name, help, written: samples.map { (Exposition.text(of: $0.labels), $0.value) })
+    }
+
+    /// For labels that several families share: each is the result of `text(of:)`.
+    mutating func family(
+        _ kind: Kind, _ name: String, _ help: String, written samples: [(labels: String, value: Double)]
+    ) {
         guard !samples.isEmpty, let name = selection == nil ? name : selection?[name] else { return }
         begin(name, kind.rawValue, help)
-        for sample in samples { line(name, sample.labels, sample.value) }
+        for (labels, value) in samples { line(name, labels, value) }
     }
 
     package mutating func family(_ kind: Kind, _ name: String, _ help: String, _ value: Double) {
@@ -58,22 +65,22 @@ package struct Exposition: Sendable {
             count += number
             let isLast = index == histogram.bounds.count
             let bound = isLast ? "+Inf" : Exposition.number(Double(histogram.bounds[index]) / unit)
-            line(name + "_bucket", labels + [("le", bound)], Double(count))
+            line(name + "_bucket", Exposition.text(of: labels + [("le", bound)]), Double(count))
         }
-        line(name + "_sum", labels, Double(histogram.sum) / unit)
-        line(name + "_count", labels, Double(count))
+        line(name + "_sum", Exposition.text(of: labels), Double(histogram.sum) / unit)
+        line(name + "_count", Exposition.text(of: labels), Double(count))
     }
 
-    private mutating func line(_ name: String, _ labels: Labels, _ value: Double) {
-        text += name
-        if !labels.isEmpty {
-            text += "{" + labels.map { "\($0.name)=\"\(Exposition.escape($0.value))\"" }.joined(separator: ",") + "}"
-        }
-        text += " " + Exposition.number(value) + "\n"
+    private mutating func line(_ name: String, _ labels: String, _ value: Double) {
+        for part in [name, labels, " ", Exposition.number(value), "\n"] { text += part }
+    }
+
+    static func text(of labels: Labels) -> String {
+        labels.isEmpty ? "" : "{" + labels.map { "\($0.name)=\"\(escape($0.value))\"" }.joined(separator: ",") + "}"
     }
 
     private static func number(_ value: Double) -> String {
-        value == value.rounded() && abs(value) < 1e15 ? "\(Int64(value))" : "\(value)"
+        value == value.rounded() && abs(value) < 1e15 ? Int64(value).description : value.description
     }
 
     private static func escape(_ value: String) -> String {

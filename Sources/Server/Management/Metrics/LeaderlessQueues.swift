@@ -36,9 +36,11 @@ struct LeaderlessQueues: Sendable {
     }
 
     /// The last known values of a metric, which only the lengths and the consumer count have.
-    func samples(of metric: QueueMetric) -> [(labels: Exposition.Labels, value: Double)] {
+    func samples(of metric: QueueMetric) -> [(labels: String, value: Double)] {
         guard let length = metric.length else { return [] }
-        return exported.compactMap { queue in queue.lengths.map { (labels: queue.labels, value: Double(length($0))) } }
+        return exported.compactMap { queue in
+            queue.lengths.map { (Exposition.text(of: queue.labels), Double(length($0))) }
+        }
     }
 
     func addMarkers(to metrics: inout Exposition) {

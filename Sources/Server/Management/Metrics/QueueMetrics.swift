@@ -159,12 +159,11 @@ extension Exposition {
         _ metrics: [QueueMetric], of queues: [QueueMetricValues], and leaderless: LeaderlessQueues = LeaderlessQueues(),
         prefix: String
     ) {
+        let labels = queues.map { Exposition.text(of: [("vhost", $0.vhost), ("queue", $0.name)]) }
         for metric in metrics {
-            let covered = queues.filter { metric.covers($0, beside: leaderless) }
-            let samples: [(labels: Labels, value: Double)] = covered.map {
-                ([("vhost", $0.vhost), ("queue", $0.name)], metric.value($0))
-            }
-            family(metric.kind, prefix + metric.name, metric.help, samples + leaderless.samples(of: metric))
+            let covered = queues.indices.filter { metric.covers(queues[$0], beside: leaderless) }
+            let samples = covered.map { (labels: labels[$0], value: metric.value(queues[$0])) }
+            family(metric.kind, prefix + metric.name, metric.help, written: samples + leaderless.samples(of: metric))
         }
     }
 
