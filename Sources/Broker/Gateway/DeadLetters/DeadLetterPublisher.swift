@@ -41,7 +41,7 @@ final class DeadLetterPublisher {
     /// The number of dead letters that may be routed before the next break; 0 during a break.
     private var routingAllowance = DeadLetterPublisher.routingBatchSize
     private var isRouting = false
-    private var lastRouted: OutgoingDeadLetter?
+    private var lastDeath: DeadLetterDeath?
     private var lastSweep = Instant.zero
     private var nextCycleWarning = Instant.zero
     private var nextUnreadableWarning = Instant.zero
@@ -134,8 +134,8 @@ final class DeadLetterPublisher {
         guard let record = gateway.node.topology.queue(group: source.handle.group) else { return noteUnknownRoute(id) }
         let deadLetter: OutgoingDeadLetter
         do throws(OutgoingDeadLetter.Failure) {
-            deadLetter = try OutgoingDeadLetter(existing, of: record, after: lastRouted, on: gateway)
-            lastRouted = deadLetter
+            deadLetter = try OutgoingDeadLetter(existing, of: record, after: lastDeath, on: gateway)
+            lastDeath = deadLetter.death
         } catch {
             switch error {
             case .noExchange: return endAfterAnswers(id)
@@ -143,7 +143,7 @@ final class DeadLetterPublisher {
             case .nameTooLong: return noteIncomplete(id)
             }
         }
-        let (routing, keys) = (deadLetter.route, deadLetter.keys)
+        let (routing, keys) = (deadLetter.routing.targets, deadLetter.routing.keys)
         let isUnsent = existing.storedIn.isEmpty && existing.pending.isEmpty
         let isFetched = source.backlog.numbers.contains(id.number)
         if isFetched && bridgedBytes >= DeadLetterPublisher.byteLimit
@@ -151,19 +151,19 @@ final class DeadLetterPublisher {
         {
             return noteUnknownRoute(id)
         }
-        let needsTarget = deadLetter.needsTarget(mayHaveLackedExchange: source.mayHaveLackedExchange(existing))
+        let needsTarget = deadLetter.routing.needsTarget(mayHaveLackedExchange: source.mayHaveLackedExchange(existing))
         if isFetched && routing.queues.last != DeadLetterPublisher.bridge { source.backlog.sessions.remove(id.number) }
         if isUnsent {
-            let foundAllNamedQueues =
-                !deadLetter.usesDefaultExchange || keys.count == 1 || routing.queues.count >= Set(keys).count
+            let usesDefaultExchange = deadLetter.routing.usesDefaultExchange
+            let foundAllNamedQueues = !usesDefaultExchange || keys.count == 1 || routing.queues.count >= Set(keys).count
             let areRoutesCurrent =
-                record.isTransient || foundAllNamedQueues && (deadLetter.usesDefaultExchange || gateway.lease.isHeld)
+                record.isTransient || foundAllNamedQueues && (usesDefaultExchange || gateway.lease.isHeld)
             guard isSynced || areRoutesCurrent && routing.hasKnownTarget && source.awaitingSync.isEmpty else {
                 return publishAfterSync(id)
             }
             if routing.queues.isEmpty && needsTarget {
                 noteIncomplete(id)
-                if deadLetter.lacksExchange { source.noteLackOfExchange(for: existing) }
+                if deadLetter.routing.lacksExchange { source.noteLackOfExchange(for: existing) }
                 source.backlog.noteUnroutable(id.number, keys: keys)
                 return
             }
@@ -215,7 +215,7 @@ final class DeadLetterPublisher {
         } else {
             offer = BridgeOffer(existing, of: source, retrying: nil)
         }
-        let (keys, isAtMostOnce) = (outgoing.keys, outgoing.isAtMostOnce)
+        let (keys, isAtMostOnce) = (outgoing.routing.keys, outgoing.routing.isAtMostOnce)
         let message = outgoing.routed.withParts(of: existing.message) { $0.message(body: $1) }
         let generation = gateway.node.topology.generation
         let size = isFetched ? message.count : 0
