@@ -36,8 +36,7 @@ package final class MachineHost {
 
     /// Proposes a change of the metadata. The proposal may be lost.
     package func propose(_ command: TopologyCommand, mayDefer: Bool = false) {
-        guard shard.isMain else { return shard.requests.append(.propose(command, mayDefer: mayDefer)) }
-        _ = shard.metadataProposer.propose(command, mayDefer: mayDefer)
+        _ = shard.propose(command, mayDefer: mayDefer)
     }
 
     // MARK: Groups

@@ -9,8 +9,12 @@ extension Shard {
     /// local replica has applied it, or in `ShardOutput.topologyExpired`. A worker shard learns no outcome.
     package func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID {
         self.now = now
-        if isMain { return metadataProposer.propose(command) }
-        requests.append(.propose(command, mayDefer: false))
+        return propose(command, mayDefer: false)
+    }
+
+    func propose(_ command: TopologyCommand, mayDefer: Bool) -> TopologyRequestID {
+        if isMain { return metadataProposer.propose(command, mayDefer: mayDefer) }
+        requests.append(.propose(command, mayDefer: mayDefer))
         return .none
     }
 
