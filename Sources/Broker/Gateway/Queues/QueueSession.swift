@@ -50,7 +50,7 @@ final class QueueSession: QueueSessionDelegate {
     private var hasIssuedGet = false
     /// The gets for which the queue has reported a message whose body has not arrived yet.
     private var pendingGets = Ring<
-        (number: UInt64, remaining: UInt64, retry: () -> Void, answer: (GetResult) -> Void)
+        (number: UInt64, remaining: UInt64, autoAck: Bool, length: UInt32?, answer: (GetResult) -> Void)
     >()
     private var nextConsumer: UInt32 = 1
     /// Log messages about undeliverable messages are suppressed until this time.
@@ -288,8 +288,7 @@ final class QueueSession: QueueSessionDelegate {
             invariant(isExempt || pendingGets.isEmpty, "only an operator's session has several gets at a time")
             switch result {
             case .outcome(.got(let number, let remaining)):
-                let retry = { [unowned self] in get(autoAck: autoAck, afterAtMost: length, answer) }
-                pendingGets.append((number, remaining, retry, answer))
+                pendingGets.append((number, remaining, autoAck, length, answer))
             case .outcome(.getEmpty): answer(.empty)
             case .done, .outcome, .queueGone: answer(.queueGone)
             }
@@ -429,7 +428,7 @@ final class QueueSession: QueueSessionDelegate {
         // The messages of these gets went to another consumer before they arrived here.
         while consumer == 0, let lost = pendingGets.first, lost.number <= number {
             pendingGets.popFirst()
-            lost.retry()
+            get(autoAck: lost.autoAck, afterAtMost: lost.length, lost.answer)
         }
     }
 

@@ -351,9 +351,11 @@ extension QueueMachine {
     }
 
     /// The body length of the message that the session has got last; nil unless it still holds that message.
+    /// Early versions of the machine recorded 0 for any length, so 0 counts as unknown.
     private func lastTakenLength(at index: Int) -> UInt32? {
         guard let slot = sessions[index].slot(of: 0), case let last = consumers[slot].nextNumber - 1 else { return nil }
-        return consumers[slot].unsettled.parts(in: last...last).first.map { UInt32($0.messages.state.length) }
+        let length = consumers[slot].unsettled.parts(in: last...last).first?.messages.state.length
+        return length == 0 ? nil : length.map { UInt32($0) }
     }
 
     mutating func addBasicGetConsumer(at index: Int) -> Int {
