@@ -1,6 +1,7 @@
 """Queue leadership moves on a transfer or rebalance, and not after a short network fault."""
 import signal
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -102,6 +103,26 @@ def test_no_request_fails_while_the_metadata_waits_for_a_long_failure_timeout(st
     finally:
         send_signal(paused, signal.SIGCONT)
     assert {queue["name"] for queue in ask("queues", survivor)} == {"new", QUEUES[1], *QUEUES[3:]}
+
+
+@pytest.mark.parametrize("path", ["exchanges/%2F/gone", "bindings"])
+def test_a_removal_is_not_shown_while_a_frozen_node_may_answer_from_memory(start_cluster, path):
+    start_cluster(cluster_failure_timeout=1000)
+    leader = await_metadata_leader()
+    with connect(leader) as connection:
+        channel = connection.channel()
+        channel.exchange_declare("gone", durable=True)
+        channel.exchange_bind("amq.direct", "gone")
+        send_signal(leader % 3 + 1, signal.SIGSTOP)
+        frozen_at = time.monotonic()
+        try:
+            with ThreadPoolExecutor() as pool:
+                pool.submit(channel.exchange_delete, "gone")
+                wait_for(lambda: b'"gone"' not in exchange(leader, path)[1], what="the deletion")
+                # The frozen node's lease lasts two seconds.
+                assert time.monotonic() - frozen_at > 0.7
+        finally:
+            send_signal(leader % 3 + 1, signal.SIGCONT)
 
 
 def test_transfer_and_rebalance_move_the_real_leader(start_cluster):

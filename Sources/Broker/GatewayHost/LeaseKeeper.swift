@@ -25,7 +25,7 @@ final class LeaseKeeper {
     private var lease: MetadataLease
     private var status = LeaseStatus(expiry: .zero, fencedThrough: .zero)
     private var needsAdvance = true
-    /// Whether a replicated queue may have been deleted since the last tick ended.
+    /// Whether a replicated queue, an exchange or a binding may have been deleted since the last tick ended.
     private var hasDeletion = false
     /// Whether a `NewRoute` has been applied since the last tick ended.
     private var hasNewRoute = false
@@ -77,7 +77,7 @@ final class LeaseKeeper {
                 hasDeletion = true
             }
             if shard.topology.mayHaveRemovedLeased(applied.flatMap(\.changes)) {
-                lastRemoval = shard.topologyApplied
+                (hasDeletion, lastRemoval) = (true, shard.topologyApplied)
             }
             for route in applied.lazy.flatMap(\.changes).compactMap({ [shard] in NewRoute($0, in: shard.topology) }) {
                 hasNewRoute = true
@@ -189,12 +189,11 @@ final class LeaseKeeper {
             nextRenewal = now
         }
         let index = shard.topologyApplied
-        let hasRouteChange = hasNewRoute || lastRemoval > lease.applied
         lease.apply(
-            through: index, hasBarrier: hasDeletion || hasRouteChange, grantors: shard.metadataVoters,
+            through: index, hasBarrier: hasDeletion || hasNewRoute, grantors: shard.metadataVoters,
             isCurrent: shard.isMetadataCurrent, now: now)
-        // A change of the routes waits for the fence only if some node does not report applying it.
-        if hasDeletion || hasRouteChange && !shard.balancer.isFullyConnected {
+        // A new route waits for the fence only if some node does not report applying it.
+        if hasDeletion || hasNewRoute && !shard.balancer.isFullyConnected {
             urgentUntil = now + MetadataLease.longestDuration
         }
         hasDeletion = false

@@ -115,12 +115,15 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
     }
 
-    @Test func staleNodeDeliversAnUnconfirmedReplyToANewServerNamedQueue() throws {
+    @Test(arguments: [false, true]) func staleNodeDeliversAnUnconfirmedReplyToANewServerNamedQueue(isCopy: Bool) throws
+    {
         let (cluster, client) = start()
         let caller = TestClient.open(cluster, node: 1)
         caller.send(.queueDeclare(QueueDeclare(queue: "", exclusive: true)))
         let name = String(try #require(caller.read().first).split(separator: " ")[1])
-        client.publish("reply", key: name)
+        var properties = BasicProperties()
+        if isCopy { properties.headers = ["CC": .array([.string(name)])] }
+        client.publish("reply", key: isCopy ? "q" : name, properties: properties)
         #expect(cluster.queue(name)?.machine.messagesReady == 1)
     }
 

@@ -147,11 +147,10 @@ struct ManagementNode {
         operations.findBindings(
             from: requestedBinding.source, to: requestedBinding.destination, key: requestedBinding.routingKey
         ) { result in
-            guard case .success(let bindings) = result else { return noContent(result.map { _ in }) }
-            // An unbind that matches nothing still waits until all nodes know of a concurrent one.
-            var absent = requestedBinding
-            absent.arguments = ["x-absent-digest": .string(digest)]
-            operations.unbind(bindings.first { $0.argumentsDigest == digest } ?? absent, noContent)
+            guard let binding = try? result.get().first(where: { $0.argumentsDigest == digest }) else {
+                return noContent(result.map { _ in })
+            }
+            operations.unbind(binding, noContent)
         }
     }
 

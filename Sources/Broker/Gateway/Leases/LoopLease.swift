@@ -37,11 +37,14 @@ package final class LoopLease {
         }
     }
 
-    private struct Declaration {
+    private struct FenceWaiter {
         let barrier: LogIndex
         let deadline: Instant
         let answer: (Bool) -> Void
     }
+
+    /// Without a majority nothing is fenced, and reads must still be answered.
+    private static let longestRemovalWait = MetadataLease.longestDuration + .seconds(1)
 
     private unowned let gateway: GatewayLoop
     package private(set) var status = LeaseStatus()
@@ -49,7 +52,10 @@ package final class LoopLease {
     private var unfencedDeletions: [QueueName: LogIndex] = [:]
     /// The index of the last snapshot. It does not say which queues were deleted, so any name may be affected.
     private var snapshotIndex: LogIndex
-    private var waitingDeclarations: [Declaration] = []
+    /// The last barrier that may have removed an object which other nodes repeat from memory, and the time by which
+    /// the leases from before it have ended.
+    private var lastRemoval: (barrier: LogIndex, deadline: Instant)
+    private var waiters: [FenceWaiter] = []
     private var missedRoutes = MissedRoutes()
     private var lateRoutes = LateRoutes()
     private var partitionNotifier = PartitionNotifier()
@@ -61,6 +67,7 @@ package final class LoopLease {
     init(_ gateway: GatewayLoop) {
         self.gateway = gateway
         snapshotIndex = gateway.node.topology.lastApplied
+        lastRemoval = (snapshotIndex, gateway.node.instant + Self.longestRemovalWait)
     }
 
     package var isInMinority: Bool { status.isInMinority }
@@ -120,14 +127,30 @@ package final class LoopLease {
     package func whenFenced(_ record: QueueRecord, _ answer: @escaping (Bool) -> Void) {
         let barrier = max(unfencedDeletions[QueueName(record)] ?? .zero, record.isTransient ? .zero : snapshotIndex)
         guard barrier > status.fencedThrough, !gateway.planted(.declaresUnfenced) else { return answer(true) }
-        waitingDeclarations.append(
-            Declaration(barrier: barrier, deadline: gateway.now + gateway.configuration.fenceTimeout, answer: answer))
+        waiters.append(
+            FenceWaiter(barrier: barrier, deadline: gateway.now + gateway.configuration.fenceTimeout, answer: answer))
+    }
+
+    /// Whether another node may still acknowledge an exchange or a binding that this loop has seen removed.
+    var hasUnfencedRemoval: Bool {
+        lastRemoval.barrier > status.fencedThrough && gateway.now < lastRemoval.deadline
+            && gateway.node.topology.isEnabled(.fencedRemovals)
+    }
+
+    /// Delays an answer which shows that something is missing. Its client might otherwise declare it on a node that
+    /// acknowledges it from memory, and then loses it.
+    package func afterRemovals(_ answer: @escaping () -> Void) {
+        guard hasUnfencedRemoval else { return answer() }
+        waiters.append(FenceWaiter(barrier: lastRemoval.barrier, deadline: lastRemoval.deadline) { _ in answer() })
     }
 
     func topologyChanged(_ changes: [TopologyChange]) {
         lateRoutes.note(changes, in: gateway.node.topology, hasLease: isHeld)
         let index = gateway.node.topology.lastApplied
         guard index > status.fencedThrough else { return }
+        if gateway.node.topology.mayHaveRemovedLeased(changes) {
+            lastRemoval = (index, gateway.node.instant + Self.longestRemovalWait)
+        }
         for change in changes {
             switch change {
             case .queueDeleted(let record) where !record.isTransient: unfencedDeletions[QueueName(record)] = index
@@ -147,27 +170,21 @@ package final class LoopLease {
         resumeIfHeld()
         if next.fencedThrough != previous.fencedThrough {
             unfencedDeletions = unfencedDeletions.filter { $0.value > next.fencedThrough }
-            answerDeclarations()
+            answerWaiters()
         }
         if next.isInMinority != previous.isInMinority { announceMinority() }
     }
 
     func tick() {
         waitingCommits = waitingCommits.filter { gateway.channels[$0.key] != nil }
-        answerDeclarations()
+        answerWaiters()
         partitionNotifier.updateBlockedConnections(on: gateway)
     }
 
-    private func answerDeclarations() {
-        let waiting = waitingDeclarations
-        waitingDeclarations = []
-        for declaration in waiting {
-            let isFenced = declaration.barrier <= status.fencedThrough
-            if isFenced || declaration.deadline <= gateway.now {
-                declaration.answer(isFenced)
-            } else {
-                waitingDeclarations.append(declaration)
-            }
+    private func answerWaiters() {
+        for waiter in exchange(&waiters, with: []) {
+            let isFenced = waiter.barrier <= status.fencedThrough
+            if isFenced || waiter.deadline <= gateway.now { waiter.answer(isFenced) } else { waiters.append(waiter) }
         }
     }
 

@@ -56,7 +56,7 @@ extension Operations {
                 if let difference = existing.difference(from: record) { throw .conflict(difference.description) }
                 return answer(.success(()))
             }
-            propose(.declareExchange(record), answer) {
+            propose(.declareExchange(record), answer, restart: { declare(request, answer) }) {
                 if record.autoDelete {
                     updateRecentDeclarations {
                         $0.declared(.exchange(record), existed: existing != nil, now: gateway.now)
@@ -109,7 +109,7 @@ extension Operations {
             let hasHistory =
                 exchange?.historyQueue != nil
                 && !topology.bindings(source: binding.source, vhost: vhost).contains(binding)
-            propose(.bind(binding), answer) {
+            propose(.bind(binding), answer, restart: { bindOnce(requestedBinding, answer) }) {
                 updateRecentDeclarations { $0.bound(binding) }
                 guard hasHistory, let exchange else { return answer(.success(())) }
                 RecentHistoryReplay(gateway: gateway, exchange: exchange, destination: binding.destination).run {

@@ -69,9 +69,15 @@ package struct Operations {
             case .notFound where mayHaveStaleMetadata, .locked where mayHaveStaleMetadata,
                 .noMetadata where mayHaveStaleMetadata:
                 afterMetadataSync(answer) { attempt(answer, step) }
+            case .notFound: afterRemovals(.failure(error), answer)
             default: answer(.failure(error))
             }
         }
+    }
+
+    /// Gives an answer that may show that an exchange or a binding is missing.
+    func afterRemovals<Value>(_ result: Result<Value, Refusal>, _ answer: @escaping Answer<Value>) {
+        gateway.lease.afterRemovals { if isAwaited() { answer(result) } }
     }
 
     private func afterMetadataSync<Value>(_ answer: @escaping Answer<Value>, _ action: @escaping () -> Void) {
@@ -110,15 +116,24 @@ package struct Operations {
     // MARK: Metadata changes
 
     /// Proposes a metadata change. Calls `done` on success, and `answer` on failure.
-    func propose<Value>(_ command: TopologyCommand, _ answer: @escaping Answer<Value>, done: @escaping () -> Void) {
+    ///
+    /// - Parameter restart: starts the operation again, with its permission checks, if it would have changed nothing
+    ///   and the majority has returned.
+    func propose<Value>(
+        _ command: TopologyCommand, _ answer: @escaping Answer<Value>, restart: (() -> Void)? = nil,
+        done: @escaping () -> Void
+    ) {
         if let problem = command.problem { return answer(.failure(.conflict(problem))) }
         gateway.node.propose(command) { result in
             guard isAwaited() else { return }
             guard case .success(let outcome) = result else {
-                guard topology.outcome(ofRepeating: command) != nil else { return answer(.failure(.noMetadata)) }
-                return retryOrRefuse(answer) { propose(command, answer, done: done) }
+                guard let restart, topology.outcome(ofRepeating: command) != nil else {
+                    return answer(.failure(.noMetadata))
+                }
+                return retryOrRefuse(answer) { afterMetadataSync(answer, restart) }
             }
-            if let refusal = Refusal(outcome) { answer(.failure(refusal)) } else { done() }
+            guard let refusal = Refusal(outcome) else { return done() }
+            if case .notFound = refusal { afterRemovals(.failure(refusal), answer) } else { answer(.failure(refusal)) }
         }
     }
 

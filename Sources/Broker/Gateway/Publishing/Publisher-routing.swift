@@ -68,9 +68,11 @@ extension Publisher {
             canWait: !connection.limitsPublishersByCredit && !publish.isComplete)
         if verdict == .mustWait { return wait(for: .endOfAlarm) }
         // Leases do not cover queue creation, so this node may not know one of the named queues yet.
-        if !extraKeys.isEmpty && !isLast && mode != .unconfirmed && routing.exchangeName.isEmpty {
+        if !extraKeys.isEmpty && !isLast && routing.exchangeName.isEmpty {
             let names = Set(extraKeys + [head.withParts { _, key, _ in Bytes(copying: key) }])
-            if routing.queues.count < names.count { return nil }
+            let mayBeUnknown =
+                mode != .unconfirmed || names.contains { String(decoding: $0).hasPrefix(QueueRecord.generatedPrefix) }
+            if mayBeUnknown && routing.queues.count < names.count { return nil }
         }
         // A message that will be routed again keeps its `BCC` header.
         let isRouted = !queues.isEmpty || routing.bridgeSubscribers == .present || isLast

@@ -7,13 +7,17 @@ import Topology
 extension Publisher {
     /// Whether an unroutable message needs a metadata check: the client expects an answer, and the replica may lag.
     func mustVerifyUnroutable(_ age: RequestArrival?) -> Bool {
-        (mode != .unconfirmed || publish.mandatory || isForServerNamedQueue)
+        if publish.mandatory && gateway.lease.hasUnfencedRemoval { return true }
+        return (mode != .unconfirmed || publish.mandatory || mayBeForServerNamedQueue)
             && !gateway.freshness.covers(age ?? gateway.currentArrival) && !gateway.planted(.trustsOwnMetadata)
     }
 
     /// The declaration of such a queue does not wait for the other nodes, so a reply may arrive before it.
-    private var isForServerNamedQueue: Bool {
-        head.withParts { exchange, key, _ in exchange.isEmpty && key.starts(with: QueueRecord.generatedPrefix.utf8) }
+    private var mayBeForServerNamedQueue: Bool {
+        head.withParts { exchange, key, _ in
+            exchange.isEmpty
+                && (key.starts(with: QueueRecord.generatedPrefix.utf8) || publish.hasHeaders && hasExtraKeys())
+        }
     }
 
     /// Routes the message again, once the login backend has answered and the metadata is as recent as the message.
@@ -50,11 +54,13 @@ extension Publisher {
             return true
         }
         guard !beginWait(), !channel.access.awaitDecisions(retry) else { return }
-        gateway.confirmMetadata { [self, channel] isCurrent in
+        let finish = { [self, channel] (isCurrent: Bool) in
             guard !channel.hasEnded else { return }
             do throws(Refusal) {
                 try body.withUnsafeBytes { bytes throws(Refusal) in
-                    guard isCurrent else { return try self.refuse(bytes) }
+                    guard isCurrent || self.mode == .unconfirmed && self.mayBeForServerNamedQueue else {
+                        return try self.refuse(bytes)
+                    }
                     if let targets = try self.resolve(bytes, isLast: true) { try self.dispatch(targets, bytes) }
                 }
             } catch {
@@ -65,6 +71,7 @@ extension Publisher {
             }
             if !beginWait() { whenDistributed { done(nil) } }
         }
+        gateway.confirmMetadata { [gateway] isCurrent in gateway.lease.afterRemovals { finish(isCurrent) } }
     }
 
     private func createDelayQueue(

@@ -258,9 +258,9 @@ package final class Publisher {
             } catch {
                 if case .forbidden = error, channel.access.isUndecided { return false }
                 if connection.canRedeclare(after: error) { return false }
-                guard case .notFound = error, !gateway.freshness.covers(age ?? gateway.currentArrival) else {
-                    throw error
-                }
+                guard case .notFound = error,
+                    !gateway.freshness.covers(age ?? gateway.currentArrival) || gateway.lease.hasUnfencedRemoval
+                else { throw error }
                 return false
             }
         }
