@@ -65,9 +65,16 @@ def test_the_scrub_repairs_what_nobody_reads(scrubbed):
 
     connection = open_connection()
     connection.channel().queue_declare("cold", durable=True)
-    # The first segment has 4 MiB, so it is sealed.
     bodies = [os.urandom(64 << 10) for _ in range(100)]
     publish_and_close(connection, "cold", bodies)
+
+    def is_sealed():
+        # The first segment has 4 MiB, but grows while no other is ready. Only a later write then seals it.
+        bodies.append(os.urandom(64 << 10))
+        publish_and_close(open_connection(), "cold", bodies[-1:])
+        return json.loads(status(2, "--format", "json", offset=offset).stdout)["scrub"]["segments"] > 0
+
+    wait_for(is_sealed, what="a sealed segment on node 2")
     segment = pathlib.Path(environment["WARREN_CLUSTER_DIR"]) / "node-2/data/segment-0000000001"
     # The confirms did not need node 2.
     wait_for(lambda: bodies[5][1000:1100] in segment.read_bytes(), what="the message on node 2")
