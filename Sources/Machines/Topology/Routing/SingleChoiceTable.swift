@@ -82,12 +82,14 @@ struct SingleChoiceTable: Sendable {
         }
         guard var best = rows.first else { return nil }
         guard case .consistentHash = rule else { return rows[Int(hash % UInt64(rows.count))].destination }
-        func distance(_ row: Row) -> UInt64 { StableHash.logarithm(StableHash.mix(hash ^ row.identity)) }
-        var bestDistance = distance(best)
+        var bestDistance = StableHash.logarithm(StableHash.mix(hash ^ best.identity))
         for row in rows.dropFirst() {
-            let distance = distance(row)
             // Find the lowest distance / weight, cross-multiplying to avoid division.
-            guard distance * best.weight < bestDistance * row.weight else { continue }
+            let (value, limit) = (StableHash.mix(hash ^ row.identity), bestDistance * row.weight)
+            // 1 - x is at most -log2(x), which rules out most rows without a logarithm.
+            guard (~value >> 40) * best.weight < limit else { continue }
+            let distance = StableHash.logarithm(value)
+            guard distance * best.weight < limit else { continue }
             best = row
             bestDistance = distance
         }
