@@ -100,7 +100,10 @@ extension JSON {
     }
 
     /// A rate per second in RabbitMQ's `…_details` format.
-    init(rate: Double) { self = ["rate": .number((rate * 10).rounded() / 10)] }
+    init(rate: Double) { self = rate == 0 ? JSON.zeroRate : ["rate": .number((rate * 10).rounded() / 10)] }
+
+    /// Most rates are 0, and share this object.
+    private static let zeroRate: JSON = ["rate": .number(0)]
 
     /// The rate in a `…_details` object; 0 if it is missing.
     var rate: Double { self["rate"]?.double ?? 0 }

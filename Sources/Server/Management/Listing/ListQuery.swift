@@ -191,8 +191,9 @@ extension JSON {
         for column in columns {
             guard let first = column.first, let value = members[first] else { continue }
             guard selectedFields[first] == nil else { continue }
-            let rest = columns.filter { $0.first == first }.map { Array($0.dropFirst()) }
-            selectedFields[first] = rest.contains([]) ? value : value.narrowed(to: rest)
+            let isWhole = columns.contains { $0.count == 1 && $0[0] == first }
+            selectedFields[first] =
+                isWhole ? value : value.narrowed(to: columns.filter { $0.first == first }.map { Array($0.dropFirst()) })
         }
         return .object(selectedFields)
     }

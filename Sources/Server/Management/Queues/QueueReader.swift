@@ -8,22 +8,32 @@ import Topology
 /// Describes queues for one request, a batch at a time, so that no answer of a peer grows with the number of queues.
 struct QueueReader {
     private static let longTimeout = Interval.seconds(5)
+    /// The fields that need no statistics but the lengths. Monitors often ask for only these.
+    private static let briefFields: Set<String> = [
+        "name", "vhost", "type", "durable", "state", "node", "leader", "policy", "messages", "messages_ready",
+        "messages_unacknowledged", "consumers",
+    ]
 
     private let view: NodeView
+    private let isBrief: Bool
     private let timeout: Interval
     /// A node that has failed to answer is not asked again, so that it delays the request only once.
     private var unresponsiveNodes: Set<NodeID>
 
-    /// - Parameter count: the number of queues in all batches.
-    init(_ view: NodeView, count: Int, unresponsiveNodes: Set<NodeID> = []) {
+    /// - Parameters:
+    ///   - count: the number of queues in all batches.
+    ///   - query: the fields that it neither selects nor sorts by may be left out.
+    init(_ view: NodeView, count: Int, for query: ListQuery? = nil, unresponsiveNodes: Set<NodeID> = []) {
         self.view = view
+        let fields = query.flatMap { $0.columns.isEmpty ? nil : ($0.columns + $0.sortFields).compactMap(\.first) }
+        isBrief = fields.map { QueueReader.briefFields.isSuperset(of: $0) } ?? false
         self.unresponsiveNodes = unresponsiveNodes
         timeout = count < ScanLanes.minQueueCount ? NodeView.peerTimeout : QueueReader.longTimeout
     }
 
     /// The statistics of queues without a local replica come from the nodes that have one.
     mutating func describe(_ queues: [QueueRecord]) async throws -> [QueueView] {
-        var views = try await view.mapInTimeSlices(queues) { QueueView($0, $1) }
+        var views = try await view.mapInTimeSlices(queues) { [isBrief] in QueueView($0, $1, isBrief: isBrief) }
         let remoteIndexes = queues.indices.filter { views[$0].messages == nil }
         let answers = try await askReplicas(of: remoteIndexes.map { queues[$0] })
         for index in remoteIndexes {

@@ -21,10 +21,15 @@ struct QueueView: ResponseEncodable, Sendable {
     /// The blocked dead letters, for the queue diagnosis. They are not encoded.
     var blockedLetters: QueueDiagnosisInput.BlockedDeadLetters?
 
-    init(_ record: QueueRecord, _ broker: NodeBroker) {
+    /// - Parameter isBrief: whether the lengths are the only statistics that are needed.
+    init(_ record: QueueRecord, _ broker: NodeBroker, isBrief: Bool = false) {
         self.init(withoutStatistics: record, broker)
-        guard broker.statusOfFilledReplica(of: record) != nil else { return }
-        if let numbers = QueueStatistics(of: record.group, broker) { show(numbers) }
+        guard let status = broker.statusOfFilledReplica(of: record) else { return }
+        if isBrief {
+            summary.show(QueueLengths(status))
+        } else if let numbers = QueueStatistics(of: record.group, broker) {
+            show(numbers)
+        }
     }
 
     init(withoutStatistics record: QueueRecord, _ broker: NodeBroker) {
@@ -213,8 +218,8 @@ extension NodeView {
     }
 
     /// Describes queues, with the statistics that `QueueReader` finds.
-    func describe(_ queues: [QueueRecord]) async throws -> [QueueView] {
-        var reader = QueueReader(self, count: queues.count)
+    func describe(_ queues: [QueueRecord], for query: ListQuery? = nil) async throws -> [QueueView] {
+        var reader = QueueReader(self, count: queues.count, for: query)
         var views: [QueueView] = []
         for batch in queues.batches(of: NodeView.queueBatch) { views += try await reader.describe(Array(batch)) }
         return views

@@ -77,16 +77,16 @@ struct Queues {
         let hasExtras = request.query.contains { $0.key == "diagnosis" || $0.key.hasSuffix("_age") }
         guard query.page == nil, !hasExtras, try await view.read({ $0.topology.groupCount }) >= ScanLanes.minQueueCount
         else { return try await list(request, context.principal, scope).response(from: request, context: context) }
-        return try await largeListResponse(of: try await QueueSelection(view, query, scope), columns: query.columns)
+        return try await largeListResponse(of: try await QueueSelection(view, query, scope), query)
     }
 
     /// Encodes a batch of queues at a time, because encoding takes many times the memory of the resulting text.
-    private func largeListResponse(of selection: QueueSelection, columns: [[String]]) async throws -> Response {
-        var reader = QueueReader(view, count: selection.items.count)
+    private func largeListResponse(of selection: QueueSelection, _ query: ListQuery) async throws -> Response {
+        var reader = QueueReader(view, count: selection.items.count, for: query)
         var parts = [ByteBuffer(string: "[")]
         for batch in selection.items.batches(of: ScanLanes.minQueueCount) {
             let queues = try await reader.describe(selection.records(of: batch))
-            let array = JSON.array(try JSON.rows(of: queues, columns: columns)).utf8
+            let array = JSON.array(try JSON.rows(of: queues, columns: query.columns)).utf8
             if parts.count > 1 { parts.append(ByteBuffer(string: ",")) }
             parts.append(ByteBuffer(bytes: array.dropFirst().dropLast()))
         }
@@ -117,12 +117,13 @@ struct Queues {
         guard let page = query.page else {
             // The caller applies the query.
             let all = try await QueueSelection(view, ListQuery { _ in nil }, scope)
-            return .all(try await view.describe(all.records(of: all.items[...])))
+            return .all(try await view.describe(all.records(of: all.items[...]), for: query))
         }
         let selection = try await QueueSelection(view, query, scope)
         let found = selection.items.count
         let records = selection.records(of: selection.items[try page.range(of: found)])
-        var items = try await view.describe(query.isInOrderOfNames ? records : records.sorted { $0.id < $1.id })
+        var items = try await view.describe(
+            query.isInOrderOfNames ? records : records.sorted { $0.id < $1.id }, for: query)
         // The statistics may have changed since the queues were selected.
         if !query.isInOrderOfNames { items = query.sorted(items, name: \.name) { $0.value(at: $1) } }
         guard query.columns.isEmpty else {
