@@ -51,7 +51,9 @@ package final class MetadataRequests {
             guard isCurrent, let outcome = shard.topology.outcome(ofRepeating: command) else { return submit(proposal) }
             answer([(Proposal(command: command, completion: completion, isRepetition: true), outcome)])
         }
-        let isCurrent = leases.isHeld && shard.topology.isLeased(command) || planted(.repeatsUnconfirmed)
+        // A failed leader may have applied a removal of which no grantor knows yet.
+        let hasLeader = shard.topologyLeader.map(shard.isUp) ?? false
+        let isCurrent = leases.isHeld && hasLeader && shard.topology.isLeased(command) || planted(.repeatsUnconfirmed)
         if isCurrent { answerOrPropose(true) } else { confirm(answerOrPropose) }
     }
 

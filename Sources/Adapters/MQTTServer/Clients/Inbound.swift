@@ -291,8 +291,10 @@ final class Inbound {
         switch outcome {
         case .stored: complete(serial, .success)
         case .unroutable:
-            complete(
-                serial, pendingAcks[serial - completedAckCount].type == .puback ? .noMatchingSubscribers : .success)
+            // The reason is optional, and must not show a removal before its fence.
+            let hasReason =
+                pendingAcks[serial - completedAckCount].type == .puback && !host.gateway.lease.hasUnfencedRemoval
+            complete(serial, hasReason ? .noMatchingSubscribers : .success)
         case .refused(.queueFull):
             logRefusal(
                 "a subscriber's session or queue is full, or there are too many retained messages; see 'warren mqtt "

@@ -43,9 +43,6 @@ package final class LoopLease {
         let answer: (Bool) -> Void
     }
 
-    /// Without a majority nothing is fenced, and reads must still be answered.
-    private static let longestRemovalWait = MetadataLease.longestDuration + .seconds(1)
-
     private unowned let gateway: GatewayLoop
     package private(set) var status = LeaseStatus()
     private var hasHeldCommands = false
@@ -53,7 +50,7 @@ package final class LoopLease {
     /// The index of the last snapshot. It does not say which queues were deleted, so any name may be affected.
     private var snapshotIndex: LogIndex
     /// The last barrier that may have removed an object which other nodes repeat from memory, and the time by which
-    /// the leases from before it have ended.
+    /// they have stopped doing so.
     private var lastRemoval: (barrier: LogIndex, deadline: Instant)
     private var waiters: [FenceWaiter] = []
     private var missedRoutes = MissedRoutes()
@@ -67,7 +64,7 @@ package final class LoopLease {
     init(_ gateway: GatewayLoop) {
         self.gateway = gateway
         snapshotIndex = gateway.node.topology.lastApplied
-        lastRemoval = (snapshotIndex, gateway.node.instant + Self.longestRemovalWait)
+        lastRemoval = (snapshotIndex, gateway.removalDeadline)
     }
 
     package var isInMinority: Bool { status.isInMinority }
@@ -132,7 +129,7 @@ package final class LoopLease {
     }
 
     /// Whether another node may still acknowledge an exchange or a binding that this loop has seen removed.
-    var hasUnfencedRemoval: Bool {
+    package var hasUnfencedRemoval: Bool {
         lastRemoval.barrier > status.fencedThrough && gateway.now < lastRemoval.deadline
             && gateway.node.topology.isEnabled(.fencedRemovals)
     }
@@ -149,7 +146,7 @@ package final class LoopLease {
         let index = gateway.node.topology.lastApplied
         guard index > status.fencedThrough else { return }
         if gateway.node.topology.mayHaveRemovedLeased(changes) {
-            lastRemoval = (index, gateway.node.instant + Self.longestRemovalWait)
+            lastRemoval = (index, gateway.removalDeadline)
         }
         for change in changes {
             switch change {
@@ -196,5 +193,13 @@ package final class LoopLease {
         }
         gateway.invalidateRoutes()
         for connection in gateway.connections.values.sorted(by: { $0.id < $1.id }) { connection.announceMinority() }
+    }
+}
+
+extension GatewayLoop {
+    /// Without a majority nothing is fenced, and reads must still be answered. By this time, a node that lacks a
+    /// removal has lost its lease or its leader.
+    fileprivate var removalDeadline: Instant {
+        node.instant + MetadataLease.longestDuration + .seconds(1) + configuration.failureTimeout
     }
 }

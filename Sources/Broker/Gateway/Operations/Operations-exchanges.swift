@@ -100,7 +100,8 @@ extension Operations {
         redeclaringIfMissing(answer) { bindOnce(binding, $0) }
     }
 
-    func bindOnce(_ requestedBinding: Binding, _ answer: @escaping Answer<Void>) {
+    /// - Parameter owesHistory: whether an earlier attempt may have created the binding without replaying the history.
+    func bindOnce(_ requestedBinding: Binding, owesHistory: Bool = false, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
             let binding = try authorizedBinding(requestedBinding)
             try access.checkEvents(of: binding)
@@ -108,8 +109,8 @@ extension Operations {
             let exchange = topology.exchange(binding.source, vhost: vhost)
             let hasHistory =
                 exchange?.historyQueue != nil
-                && !topology.bindings(source: binding.source, vhost: vhost).contains(binding)
-            propose(.bind(binding), answer, restart: { bindOnce(requestedBinding, answer) }) {
+                && (owesHistory || !topology.bindings(source: binding.source, vhost: vhost).contains(binding))
+            propose(.bind(binding), answer, restart: { bindOnce(requestedBinding, owesHistory: hasHistory, answer) }) {
                 updateRecentDeclarations { $0.bound(binding) }
                 guard hasHistory, let exchange else { return answer(.success(())) }
                 RecentHistoryReplay(gateway: gateway, exchange: exchange, destination: binding.destination).run {

@@ -7,7 +7,8 @@ import Topology
 extension Publisher {
     /// Whether an unroutable message needs a metadata check: the client expects an answer, and the replica may lag.
     func mustVerifyUnroutable(_ age: RequestArrival?) -> Bool {
-        if publish.mandatory && gateway.lease.hasUnfencedRemoval { return true }
+        // Only a returned or released message tells its client that a binding is gone.
+        if gateway.lease.hasUnfencedRemoval && (publish.mandatory || head.format == .amqp10) { return true }
         return (mode != .unconfirmed || publish.mandatory || mayBeForServerNamedQueue)
             && !gateway.freshness.covers(age ?? gateway.currentArrival) && !gateway.planted(.trustsOwnMetadata)
     }
@@ -65,7 +66,9 @@ extension Publisher {
                 }
             } catch {
                 if case .forbidden = error, channel.access.awaitDecisions(retry) { return }
-                guard channel.connection.canRedeclare(after: error) else { return done(error) }
+                guard channel.connection.canRedeclare(after: error) else {
+                    return gateway.lease.afterRemovals { if !channel.hasEnded { done(error) } }
+                }
                 let operations = Operations(on: channel) { !channel.hasEnded }
                 return operations.redeclare(missedBy: error) { if $0 == nil { retry() } else { done($0) } }
             }

@@ -32,7 +32,9 @@ extension GatewayLoop {
         guard isMainLoop, internalPublisher.hasEventSubscribers, node.leader(of: .topology).node == node.nodeID else {
             return
         }
-        for event in changes.flatMap({ MetadataEvent.events(of: $0) }) { announce(event.name) { event.headers } }
+        lease.afterRemovals { [self] in
+            for event in changes.flatMap({ MetadataEvent.events(of: $0) }) { announce(event.name) { event.headers } }
+        }
     }
 }
 

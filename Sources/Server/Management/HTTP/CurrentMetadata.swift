@@ -7,7 +7,9 @@ import NodeRuntime
 ///
 /// It also delays each answer that may show that an exchange or a binding is missing; see `LoopLease.afterRemovals`.
 struct CurrentMetadata: RouterMiddleware {
-    private static let routingPaths: Set<Substring> = ["exchanges", "bindings", "definitions", "all-configuration"]
+    private static let routingPaths: Set<Substring> = [
+        "exchanges", "bindings", "definitions", "all-configuration", "why",
+    ]
 
     let view: NodeView
 

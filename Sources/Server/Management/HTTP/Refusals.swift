@@ -30,8 +30,8 @@ struct Refusals: RouterMiddleware {
     }
 
     private func unavailable(_ cause: String, _ request: Request) -> Response {
-        let isRead = [.get, .head].contains(request.method)
-        return refuse(.serviceUnavailable, isRead ? cause : cause + "; the change may still take effect", [:], request)
+        let risk = [.get, .head].contains(request.method) ? "" : "; a change, except a purge, may still take effect"
+        return refuse(.serviceUnavailable, cause + risk, [:], request)
     }
 
     private func refuse(_ status: HTTPResponse.Status, _ reason: String?, _ headers: HTTPFields, _ request: Request)
