@@ -190,6 +190,7 @@ extension Shard {
             reports.note(.elected(replica.raft.term), of: replica, at: now)
             if !replica.isVolatile { reports.times.elections.note(now - replica.election.campaignedAt) }
             replica.leadership = Leadership(now: now)
+            tracer.becameLeader(replica)
             // Send the voters this node's log position again: the vote requests may have preceded its own vote's sync.
             for peer in replica.peers { startHistories.send(beforeVoteTo: peer) }
             replica.machine?.didBecomeLeader()

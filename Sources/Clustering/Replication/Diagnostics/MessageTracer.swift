@@ -20,20 +20,32 @@ package final class MessageTracer {
 
     private unowned let shard: any ShardContext
     package private(set) var journal = TraceJournal()
+    /// Traced messages that a candidate holds. They will be in its first entry.
+    private var earlyTraces: [(group: GroupID, term: Term, trace: String)] = []
 
     init(_ shard: any ShardContext) { self.shard = shard }
 
-    /// Marks the group's latest commands as holding a traced message. Does nothing if this node does not lead the
-    /// group.
+    /// Marks the group's latest commands as holding a traced message. Does nothing unless this node leads the
+    /// group, or is about to.
     package func trace(_ trace: String, in group: GroupID) {
         guard shard.hosts(group) else { return shard.workers.run(for: group) { $0.tracer.trace(trace, in: group) } }
-        guard let replica = shard.replicas[group], let leadership = replica.leadership else { return }
+        guard let replica = shard.replicas[group] else { return }
+        guard let leadership = replica.leadership else {
+            earlyTraces = earlyTraces.suffix(Self.tracedLimit - 1) + [(group, replica.raft.term, trace)]
+            return
+        }
         if leadership.tracedEntries.count == Self.tracedLimit { leadership.tracedEntries.removeFirst() }
         leadership.tracedEntries.append(TracedEntry(trace: trace, batchesAhead: leadership.pending.batchCount))
         // If no command is pending, the traced message came from another node and is already in the log.
         guard leadership.pending.isEmpty else { return }
         entryAppended(replica, in: replica.raft.lastIndex, batches: 0)
         recordProgress(replica)
+    }
+
+    func becameLeader(_ replica: Replica) {
+        for early in earlyTraces where early.group == replica.group && early.term == replica.raft.term {
+            replica.leadership?.tracedEntries.append(TracedEntry(trace: early.trace, batchesAhead: 1))
+        }
     }
 
     /// Records that the leader has appended an entry made of the next `batches` command batches.
