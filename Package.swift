@@ -147,7 +147,7 @@ add(
     folder: "Sources/Clustering",
     [
         module("LogStore", ["CPlatform", "Primitives"], hottest),
-        module("PeerLink", ["CCrypto", "CPlatform", "Primitives", logging, nioCore, nioPosix]),
+        module("PeerLink", ["CCrypto", "CPlatform", "NodeTypes", "Primitives", logging, nioCore, nioPosix]),
         module(
             "Replication",
             [
@@ -221,7 +221,8 @@ add(
         module(
             "NodeRuntime",
             [
-                "CCrypto", "CPlatform", "Gateway", "GatewayHost", "Links", "LogStore", "Networking", "NodeTypes",
+                "CCrypto", "CPlatform", "Gateway", "GatewayHost", "Links", "LogStore", "MQTTHost", "MQTTStore",
+                "Networking", "NodeTypes",
                 "PeerLink", "Primitives", "QueueHost", "Replication", "StreamLog", "Topology", logging, nioCore,
                 nioPosix, nioSSL, nioHTTP1, nioWebSocket,
             ]),

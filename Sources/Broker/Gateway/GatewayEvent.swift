@@ -28,10 +28,8 @@ package enum GatewayEvent: Sendable {
     case deadLettersWait(GroupID)
     /// A queue led by this node has messages whose move to another queue is overdue.
     case moveOverdue(OverdueMove, source: GroupID)
-    case nodeUp(NodeID)
-    case nodeDown(NodeID)
-    /// A node's heartbeats are overdue, or arrive again. It still counts as up.
-    case nodeLate(NodeID, Bool)
+    /// The failure detector's verdict on a peer.
+    case liveness(LivenessVerdict)
     /// The peer link to a node was lost, with its data in flight. This event precedes all messages of the next peer
     /// link. Messages that the lost link delivered in the same tick follow this event.
     case peerLinkReset(NodeID)

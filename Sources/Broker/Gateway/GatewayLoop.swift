@@ -1,4 +1,5 @@
 package import Logging
+import NodeTypes
 package import Primitives
 import QueueClient
 import Topology
@@ -103,22 +104,22 @@ package final class GatewayLoop {
         case .gatewayMessage(let payload, let sender, _): messaging.receive(payload, from: sender)
         case .deadLettersWait(let group): deadLetters.serve(group)
         case .moveOverdue(let move, let source): deadLetters.moves.finish(move, from: source, on: self)
-        case .nodeUp(let peer):
+        case .liveness(.up(let peer, _)):
             messaging.unreachableSince[peer] = nil
             queues.nodeUp(peer)
             if isMainLoop && peer != node.nodeID { alarms.reportResources(to: peer) }
-        case .nodeDown(let node):
+        case .liveness(.suspected(let node, _)):
             if messaging.unreachableSince[node] == nil { messaging.unreachableSince[node] = now }
             queues.nodeDown(node)
             peerLinkReset(node)
-        case .nodeLate(let node, let isLate): queues.set(node, isLate: isLate)
+        case .liveness(.late(let node, let isLate)): queues.set(node, isLate: isLate)
         case .peerLinkReset(let node): peerLinkReset(node)
         case .peerLinkDrained: peerLinkDrained()
         case .logSpaceChanged(let space): alarms.observe(logSpace: space)
         case .topologyStepped, .topologyExpired, .metadataAnswer, .metadataSyncRequest: break
         }
         switch event {
-        case .tick, .leaderChanged, .nodeUp, .nodeDown, .peerLinkReset: bridge?.handle(event)
+        case .tick, .leaderChanged, .liveness(.up), .liveness(.suspected), .peerLinkReset: bridge?.handle(event)
         default: break
         }
     }

@@ -6,9 +6,7 @@ extension GatewayEvent {
     package init(_ event: NodeEvent) {
         switch event {
         case .tick(let now): self = .tick(now)
-        case .nodeUp(let node): self = .nodeUp(node)
-        case .nodeDown(let node): self = .nodeDown(node)
-        case .nodeLate(let node, let isLate): self = .nodeLate(node, isLate)
+        case .liveness(let verdict): self = .liveness(verdict)
         case .peerLinkReset(let node): self = .peerLinkReset(node)
         case .peerLinkDrained(let node): self = .peerLinkDrained(node)
         case .logSpaceChanged(let space): self = .logSpaceChanged(space)

@@ -70,8 +70,8 @@ final class LeaseKeeper {
             let expired = routeWaiters.filter { $0.deadline <= now }
             routeWaiters.removeAll { $0.deadline <= now }
             for waiter in expired { waiter.answer(areRoutesFenced(through: waiter.barrier)) }
-        case .nodeUp: nextRenewal = .zero
-        case .nodeDown: urgentUntil = node.instant + MetadataLease.longestDuration
+        case .liveness(.up): nextRenewal = .zero
+        case .liveness(.suspected): urgentUntil = node.instant + MetadataLease.longestDuration
         case .topologyApplied(let applied):
             if applied.contains(where: { $0.changes.contains(where: \.mayDeleteReplicatedQueue) }) {
                 hasDeletion = true

@@ -73,7 +73,7 @@ package final class MetadataRequests {
         guard !pendingChecks.isEmpty else { return }
         let checkCallbacks = pendingChecks
         pendingChecks = []
-        queries[shard.metadataQueries.confirmMetadata(now: node.instant)] = { [whenAllApplied] isCurrent in
+        queries[shard.at(node.instant).metadataQueries.confirmMetadata()] = { [whenAllApplied] isCurrent in
             whenAllApplied { for completion in checkCallbacks { completion(isCurrent) } }
         }
     }
@@ -124,7 +124,7 @@ package final class MetadataRequests {
         }
         guard !answers.isEmpty else { return }
         // Wait for the followers to apply the change, because the client may use another node next.
-        queries[shard.metadataQueries.awaitFollowers(now: node.instant)] = { [whenAllApplied] _ in
+        queries[shard.at(node.instant).metadataQueries.awaitFollowers()] = { [whenAllApplied] _ in
             whenAllApplied { for answer in answers { answer() } }
         }
         node.setNeedsFlush()

@@ -91,7 +91,7 @@ extension WiredNode {
     }
 
     func onEachShard(_ task: @escaping @Sendable (QueueService) -> Void) {
-        for number in queues.shardNumbers { shard.workers.run(on: number, now: instant) { task($0.queues) } }
+        for number in queues.shardNumbers { shard.at(instant).workers.run(on: number) { task($0.queues) } }
         setNeedsFlush()
     }
 
@@ -110,7 +110,7 @@ extension WiredNode {
     }
 
     package func expediteElection(of group: GroupID) {
-        shard.lateLeaders.clientWaits(for: group, now: instant)
+        shard.clientWaits(for: group, now: instant)
         shard.campaigns.expedite(group)
         setNeedsFlush()
     }
@@ -120,7 +120,7 @@ extension WiredNode {
     }
 
     package func trace(_ trace: String, in group: GroupID) {
-        shard.tracer.trace(trace, in: group)
+        shard.trace(trace, in: group)
         setNeedsFlush()
     }
 }

@@ -1,3 +1,4 @@
+package import NodeTypes
 package import Primitives
 
 package enum PeerLinkDownReason: Hashable, Sendable {

@@ -44,7 +44,7 @@ extension QueueService {
     ///
     /// - Returns: The hold's ID, which also identifies the answer in `QueueOutput.images`.
     package func holdForwarding(of group: GroupID, for lease: Interval, now: Instant) -> UInt64 {
-        host.now = now
+        host.advance(to: now)
         let id = host.nextRequestID()
         queues[group]?.replica.wake()
         guard let queue = queues[group], queue.replica.isServing else { return refuseImage(id) }

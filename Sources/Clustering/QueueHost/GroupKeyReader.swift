@@ -67,7 +67,7 @@ final class GroupKeyReader {
     }
 }
 
-extension QueueService {
+extension QueueMonitor {
     /// The pause, the limits and the group counts of a queue; nil without a replica.
     package func deliveryStatus(of group: GroupID) -> DeliveryStatus? {
         guard let queue = queues[group] else { return nil }

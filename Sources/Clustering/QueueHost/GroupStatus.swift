@@ -35,7 +35,7 @@ package struct GroupStatus: Hashable, Sendable {
     package var isReplaying: Bool
 }
 
-extension QueueService {
+extension QueueMonitor {
     #if TEST_HOOKS
         package func checkInvariants(of group: GroupID) -> String? {
             queues[group].flatMap { $0.leadership?.port.checkInvariants(term: $0.replica.term) }

@@ -10,7 +10,7 @@ extension QueueService {
     /// - Parameter hold: The result of `holdForwarding`. The image then includes what was forwarded despite that hold.
     /// - Returns: The image's ID, which also identifies the answer in `QueueOutput.images`.
     package func openImage(of group: GroupID, hold: UInt64?, now: Instant) -> UInt64 {
-        host.now = now
+        host.advance(to: now)
         queues[group]?.replica.wake()
         guard let queue = queues[group], queue.replica.isServing else { return refuseImage(host.nextRequestID()) }
         return queue.beginRead(.image(hold: hold))
@@ -20,7 +20,7 @@ extension QueueService {
     ///
     /// - Returns: Whether the image exists.
     package func renewImage(_ id: UInt64, of group: GroupID, now: Instant) -> Bool {
-        host.now = now
+        host.advance(to: now)
         guard let queue = queues[group] else { return false }
         queue.replica.wake()
         if queue.leadership?.hold?.imageID == id { queue.endHold() }
@@ -34,7 +34,7 @@ extension QueueService {
     /// - Parameter position: 0, or `next` of the previous part.
     /// - Returns: The ID of the answer in `QueueOutput.images`.
     package func readImage(_ id: UInt64, of group: GroupID, from position: Int, now: Instant) -> UInt64 {
-        host.now = now
+        host.advance(to: now)
         let requestID = host.nextRequestID()
         guard let queue = queues[group], let image = queue.image, image.id == id, 0...image.ranges.count ~= position
         else { return refuseImage(requestID) }

@@ -27,7 +27,7 @@ extension HostedQueue {
     }
 }
 
-extension QueueService {
+extension QueueMonitor {
     /// Returns the groups that are streams, or queues with messages, clients or recent traffic. All others have lengths
     /// and rates of 0.
     package func occupied(among groups: ArraySlice<GroupID>) -> [GroupID] {
@@ -41,8 +41,8 @@ extension QueueService {
     /// Returns the queues that were used or gained leadership here since the last call. The caller must pass each to
     /// `takeActivity`, or later changes of that queue are not reported.
     package func takeChangedQueues() -> Set<GroupID> {
-        defer { changed = [] }
-        return changed
+        defer { service.changed = [] }
+        return service.changed
     }
 
     /// Returns the activity of a queue that has changed, or that this node leads.

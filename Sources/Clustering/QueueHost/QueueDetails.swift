@@ -39,7 +39,7 @@ struct QueueHead {
     }
 }
 
-extension QueueService {
+extension QueueMonitor {
     /// Returns a queue's monitoring details; nil if this node has no replica.
     package func details(of group: GroupID, readsHead: Bool = true) -> QueueDetails? {
         guard let queue = queues[group] else { return nil }

@@ -29,7 +29,7 @@ package final class QueueService: MachineService {
     private var backedUpLoops: [UInt16: Set<GroupID>] = [:]
     package private(set) lazy var streams = StreamService(self)
     /// Counts of the messages that left the queues led by this node without being acknowledged.
-    package private(set) var departures = RemovalsByQueueType()
+    private(set) var departures = RemovalsByQueueType()
 
     package struct RemovalsByQueueType: Sendable {
         package var quorum = RemovalCounts()
@@ -67,6 +67,8 @@ package final class QueueService: MachineService {
     package func machine(of group: GroupID) -> QueueMachine? { queues[group]?.machine }
 
     /// Returns what the queues have produced since the last call. To be called after each `Shard.flush`.
+    package var monitor: QueueMonitor { QueueMonitor(service: self) }
+
     package func takeOutput() -> QueueOutput {
         defer { output = QueueOutput() }
         return output
@@ -87,7 +89,7 @@ package final class QueueService: MachineService {
                 message.encode(into: &$0)
             }
         }
-        host.now = now()
+        host.advance(to: now())
         receive(message, group: group)
     }
 

@@ -30,7 +30,7 @@ package struct NodeView: Sendable {
         _ broker: NodeBroker, eventLoop: any EventLoop, historyMemory: Int, faults: ConfigurationFaults, settings: JSON
     ) {
         self.settings = settings
-        failureTimeout = broker.shard.failureTimeout
+        failureTimeout = broker.mainShard.failureTimeout
         self.faults = faults
         metricsHistory = MetricsHistoryKeeper(limit: historyMemory)
         self.broker = NIOLoopBound(broker, eventLoop: eventLoop)

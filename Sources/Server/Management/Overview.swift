@@ -131,7 +131,7 @@ struct Overview {
 
 extension NodeBroker {
     /// Of the configuration's tags, only the zone is kept.
-    fileprivate var nodeTags: JSON { .object(shard.configuredZone.map { ["az": .string($0)] } ?? [:]) }
+    fileprivate var nodeTags: JSON { .object(mainShard.zone.map { ["az": .string($0)] } ?? [:]) }
 }
 
 extension Topology {

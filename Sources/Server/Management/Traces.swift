@@ -51,7 +51,7 @@ struct TracesRequest: NodeRequest {
             let topology = broker.topology
             let node = Nodes.name(of: broker.nodeID, in: topology)
             let clock = WallClock()
-            let all = records + broker.shard.workers.fromAll(\.tracer.journal.records).joined()
+            let all = records + broker.mapShards(\.traces.records).joined()
             let visibleRecords = all.filter { record in
                 (trace == nil || record.trace == trace) && principal.sees(vhost: record.vhost, in: topology)
             }

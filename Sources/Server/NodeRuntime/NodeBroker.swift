@@ -91,12 +91,7 @@ package final class NodeBroker {
         loopHandles = zip([main] + others, gateways.accessors).map { LoopHandle(eventLoop: $0, gateway: $1) }
     }
 
-    /// Runs `body` with the shard that hosts a group. See `WorkerShards.withShard(of:_:)`.
-    package func withShard<Value>(of group: GroupID, _ body: (Shard) throws -> Value) rethrows -> Value {
-        try replication.shard.workers.withShard(of: group, body)
-    }
-
-    /// Schedules a flush of a group's shard, for work that was queued through `withShard`.
+    /// Schedules a flush of a group's shard, for reads that were started through `withShard`.
     package func setNeedsFlush(of group: GroupID) {
         replication.shard.workers.run(for: group) { _ in }
         setNeedsFlush()
@@ -153,7 +148,7 @@ extension NodeBroker: NodeDelegate {
         for (ticket, answer) in queueOutput.scanChunks { scanChunkRequests.removeValue(forKey: ticket)?(answer) }
         if !queueOutput.streamJobs.isEmpty {
             streamFiles.run(queueOutput.streamJobs) { [weak self, number = output.shard] id, result in
-                self?.replication.shard.workers.run(on: number, now: .now) {
+                self?.replication.shard.at(.now).workers.run(on: number) {
                     $0.queues.streams.finished(id, result, now: $0.now)
                 }
                 self?.setNeedsFlush()

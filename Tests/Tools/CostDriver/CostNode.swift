@@ -94,7 +94,7 @@ final class CostNode {
         try receive()
         for request in reads.take() { try complete(request) }
         for work in work.take() {
-            shard.snapshotJobs.finished(work.id, cluster.offLoop { work.run() }, now: cluster.now)
+            shard.at(cluster.now).snapshotJobs.finished(work.id, cluster.offLoop { work.run() })
         }
         if !durable.isEmpty { shard.logCompleted(durable.take(), now: cluster.now) }
         for _ in 0..<4 {
@@ -169,11 +169,11 @@ final class CostNode {
     private func complete(_ request: ReadRequest) throws {
         if let bodies = request.bodies {
             let outcome = cluster.offLoop { reader.readBodies(bodies) }
-            return shard.entryLoader.bodiesRead(request.id, outcome, now: cluster.now)
+            return shard.at(cluster.now).entryLoader.bodiesRead(request.id, outcome)
         }
         var entries: [Entry] = []
         for result in cluster.offLoop({ reader.read(request.locations) }) { entries.append(try result.get()) }
-        shard.entryLoader.readCompleted(request.id, .success(entries), now: cluster.now)
+        shard.readCompleted(request.id, .success(entries), now: cluster.now)
     }
 
     // MARK: The node's entry in the metadata

@@ -122,7 +122,7 @@ final class GrowthBench {
 
     /// Returns the number of messages that are ready in a queue, or nil if there is no such queue.
     func ready(in queue: String) -> Int? {
-        node.topology.queue(queue, vhost: "/").flatMap { node.shard.queues.status(of: $0.group)?.messagesReady }
+        node.topology.queue(queue, vhost: "/").flatMap { node.shard.queues.monitor.status(of: $0.group)?.messagesReady }
     }
 
     /// Waits until a queue has this number of ready messages.

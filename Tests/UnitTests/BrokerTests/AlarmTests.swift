@@ -1,6 +1,7 @@
 import AMQP
 import Gateway
 import LogStore
+import NodeTypes
 import Primitives
 import QueueHost
 import QuorumQueue
@@ -240,7 +241,7 @@ import Topology
         cluster.reset(1, 2)
         #expect(client.read() == ["connection.unblocked"] && !client.isBlocked)
         #expect(cluster[1].gateway.alarms.resources(of: NodeID(2)) == nil)
-        cluster[2].gateway.receive(.nodeUp(NodeID(1)))
+        cluster[2].gateway.receive(.liveness(.up(NodeID(1), Incarnation(1))))
         cluster.run()
         client.publish("a", key: "nowhere")
         #expect(client.read() == ["connection.blocked"] && client.isBlocked)
@@ -270,7 +271,7 @@ import Topology
         let cluster = cluster(2)
         reportResources(cluster, 2, AlarmTests.lowDisk)
         cluster.reset(1, 2)
-        cluster[1].gateway.receive(.nodeUp(NodeID(2)))
+        cluster[1].gateway.receive(.liveness(.up(NodeID(2), Incarnation(1))))
         cluster.run()
         #expect(cluster[1].gateway.alarms.alarmedNodes == [NodeID(2)])
     }

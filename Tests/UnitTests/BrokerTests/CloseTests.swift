@@ -1,6 +1,7 @@
 import AMQP
 import Gateway
 import GatewayHost
+import NodeTypes
 import Primitives
 import QuorumQueue
 import Replication
@@ -83,7 +84,7 @@ import Topology
         cluster.queue("q")?.dropsReplies = true
         for node in [NodeID(2), NodeID(3)] {
             cluster[1].shard.nodeSuspected(node, now: cluster.now)
-            cluster[1].wiring.handle(.nodeDown(node))
+            cluster[1].wiring.handle(.liveness(.suspected(node, .silence(.zero))))
         }
         cluster.run()
         client.publish("m", key: "q")

@@ -1,6 +1,7 @@
 import Gateway
 import GatewayHost
 import LogStore
+import NodeTypes
 import PeerLink
 import Primitives
 import QueueClient
@@ -86,8 +87,8 @@ final class TestCluster {
             for peer in nodes where peer !== node {
                 link(node, to: peer, knowing: level)
                 node.shard.nodeUp(peer.nodeID, peer.incarnation, now: now)
-                node.shard.clock.receive(peer.wallTime, sequence: 1, from: peer.nodeID, now: now)
-                node.wiring.handle(.nodeUp(peer.nodeID))
+                node.shard.receive(clock: peer.wallTime, sequence: 1, from: peer.nodeID, now: now)
+                node.wiring.handle(.liveness(.up(peer.nodeID, peer.incarnation)))
             }
         }
         tick(3_000)

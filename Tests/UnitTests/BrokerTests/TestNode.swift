@@ -98,7 +98,7 @@ final class TestNode: WiredNode {
         output.forEachEvent(with: queueOutput, wiring.handle)
         write(output)
         pendingReads += output.reads
-        for work in output.snapshotWork { shard.snapshotJobs.finished(work.id, work.run(), now: instant) }
+        for work in output.snapshotWork { shard.at(instant).snapshotJobs.finished(work.id, work.run()) }
         for case .violation(let group, let violation) in output.events { preconditionFailure("\(group): \(violation)") }
         runLoops()
         return hadOutput || wantsFlush || shard.hasPostponedWork
@@ -120,10 +120,10 @@ final class TestNode: WiredNode {
     private func completeReads() {
         while let read = pendingReads.popLast() {
             if let bodies = read.bodies {
-                shard.entryLoader.bodiesRead(read.id, bodies.run { log[$0.group]?[$0.index]?.bytes[$1] }, now: instant)
+                shard.at(instant).entryLoader.bodiesRead(read.id, bodies.run { log[$0.group]?[$0.index]?.bytes[$1] })
             } else {
                 let entries = read.locations.compactMap { log[$0.group]?[$0.index] }
-                shard.entryLoader.readCompleted(read.id, .success(entries), now: instant)
+                shard.readCompleted(read.id, .success(entries), now: instant)
             }
         }
     }

@@ -32,7 +32,8 @@ import Testing
                 node: NodeID(1), peers: (2...count).map { NodeID($0) }, recovered: recovered,
                 configuration: configuration, services: [], seed: 1, now: .zero)
             var workers: [WorkerShard] = []
-            main.workers.start(recovered) { worker in
+            main.workers.start(recovered) {
+                let worker = WorkerShard($0)
                 workers.append(worker)
                 return Port(worker)
             }
@@ -49,7 +50,7 @@ import Testing
             main.workers.post(after: main.flush(now: .zero, wall: wall))
             let outputs = workers.map { $0.route($0.shard.flush(now: .zero, wall: wall)) }
             let relayed = outputs.compactMap(\.report).flatMap {
-                main.workers.handle($0, frame: 0, now: .zero).output.payloads
+                main.at(.zero).workers.handle($0, frame: 0).output.payloads
             }
             return (outputs.map(\.routes.count), relayed.map { $0.1 })
         }

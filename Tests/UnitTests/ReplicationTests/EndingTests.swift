@@ -40,7 +40,7 @@ import Topology
         nodes.cut(NodeID(1))
         nodes.advance(milliseconds: 500)
         #expect([2, 3].contains { nodes[$0].replicaState(of: queue.group)?.isServing ?? false })
-        #expect(nodes.shards.map(\.queues.departures.quorum.purged) == [1, 0, 0])
+        #expect(nodes.shards.map(\.queues.monitor.departures.quorum.purged) == [1, 0, 0])
     }
 
     @Test func replayDoesNotRecountPurgedMessages() throws {
@@ -54,7 +54,7 @@ import Topology
         nodes.completeDelayedReads()
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.shards.contains { $0.replicaState(of: queue.group)?.isServing ?? false })
-        #expect(nodes.shards.map(\.queues.departures.quorum.purged) == [0, 0, 0])
+        #expect(nodes.shards.map(\.queues.monitor.departures.quorum.purged) == [0, 0, 0])
     }
 
     @Test func messagesExpireOnTimeAfterClocksAreSetBack() throws {
@@ -96,7 +96,7 @@ import Topology
         let nodes = makeCluster()
         nodes.stalled = [NodeID(2)]
         let queue = try #require(nodes.declareQueue(placement: transient(2)))
-        #expect([1, 2, 3].map { nodes[$0].replicaGroups.contains(queue.group) } == [false, true, false])
+        #expect([1, 2, 3].map { nodes[$0].groups.contains(queue.group) } == [false, true, false])
         #expect(nodes[2].replicaState(of: queue.group)?.isServing == true)
         let client = ToyClient(queue, nodes)
         client.publish("a")
@@ -115,7 +115,7 @@ import Topology
         _ = nodes[1].propose(.deleteQueue(vhost: "v", name: "q", expected: nil), now: nodes.now)
         nodes.runUntilIdle()
         nodes.advance(milliseconds: 200)
-        #expect(!nodes[1].replicaGroups.contains(queue.group))
+        #expect(!nodes[1].groups.contains(queue.group))
         guard case .groupRemoved? = nodes.records[NodeID(1)]?.last(where: { $0.group == queue.group }) else {
             Issue.record("its records would come back")
             return
@@ -137,7 +137,7 @@ import Topology
         #expect(nodes[1].lifecycle.recovery.groups.isEmpty)
         nodes.found()
         nodes.advance(milliseconds: 50)
-        #expect(nodes[1].replicaGroups == [.topology])
+        #expect(nodes[1].groups == [.topology])
         guard case .groupRemoved? = nodes.records[NodeID(1)]?.first(where: { $0.group == group }) else {
             Issue.record("not removed")
             return
@@ -157,7 +157,7 @@ import Topology
         // The node was only partitioned and keeps running.
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 500)
-        #expect(!nodes[3].replicaGroups.contains(queue.group))
+        #expect(!nodes[3].groups.contains(queue.group))
         let next = try #require(nodes.declareQueue(placement: transient(3)))
         #expect(nodes[3].replicaState(of: next.group)?.isServing == true)
     }

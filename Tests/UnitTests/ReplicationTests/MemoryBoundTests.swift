@@ -24,7 +24,7 @@ import Topology
             let queue = try #require(nodes[1].topology.queue(group: client.client.group))
             ToyClient(queue, nodes, generation: 2).attach()
             nodes.onLeaderMessage = { _, _, _ in }
-            #expect(nodes[1].queues.status(of: queue.group)?.messagesUnacknowledged == 10)
+            #expect(nodes[1].queues.monitor.status(of: queue.group)?.messagesUnacknowledged == 10)
             peak = max(peak, nodes[1].inspector.memoryUse.readBuffers)
         }
         #expect((1...22_000).contains(peak))

@@ -68,10 +68,10 @@ import Topology
     @Test func aScanChangesNeitherTheLogNorTheState() throws {
         let queues = nodes[1].queues
         let hash = try #require(queues.machine(of: queue.group)).stateHash()
-        let last = queues.status(of: queue.group)?.lastIndex
+        let last = queues.monitor.status(of: queue.group)?.lastIndex
         #expect(try page().total == 30)
         #expect(queues.machine(of: queue.group)?.stateHash() == hash)
-        #expect(queues.status(of: queue.group)?.lastIndex == last)
+        #expect(queues.monitor.status(of: queue.group)?.lastIndex == last)
     }
 
     @Test func idsAndBoundsSelectWithinAnEntry() throws {

@@ -20,7 +20,7 @@ import Topology
         toy.run()
     }
 
-    private var unacknowledged: Int? { nodes[1].queues.status(of: queue.group)?.messagesUnacknowledged }
+    private var unacknowledged: Int? { nodes[1].queues.monitor.status(of: queue.group)?.messagesUnacknowledged }
 
     private func publish(_ count: Int) {
         for _ in 0..<count { _ = toy.client.publish(toy.session, length: 1) { $0[0] = 1 } }

@@ -13,7 +13,9 @@ import Topology
         func sample() -> [GroupID: Int] {
             nodes.advance(milliseconds: 100)
             let queues = nodes[1].queues
-            let samples = queues.takeChangedQueues().compactMap { queues.takeActivity(of: $0, asOf: nodes.now) }
+            let samples = queues.monitor.takeChangedQueues().compactMap {
+                queues.monitor.takeActivity(of: $0, asOf: nodes.now)
+            }
             return Dictionary(uniqueKeysWithValues: samples.map { ($0.group, $0.ready) })
         }
         #expect(sample() == [idleQueue.group: 0, busyQueue.group: 0])
@@ -21,6 +23,7 @@ import Topology
         nodes.fill(busyQueue, messages: 3)
         #expect(sample() == [busyQueue.group: 3])
         nodes.advance(milliseconds: 5_500)
-        #expect(nodes[1].queues.occupied(among: [.topology, idleQueue.group, busyQueue.group]) == [busyQueue.group])
+        #expect(
+            nodes[1].queues.monitor.occupied(among: [.topology, idleQueue.group, busyQueue.group]) == [busyQueue.group])
     }
 }

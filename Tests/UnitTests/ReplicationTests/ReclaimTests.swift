@@ -18,13 +18,13 @@ import Topology
         nodes.advance(milliseconds: 50)
         #expect(leader() == NodeID(1))
 
-        nodes[1].balancer.handOver(now: nodes.now)
+        nodes[1].at(nodes.now).balancer.handOver()
         nodes.advance(milliseconds: 50)
-        nodes[1].balancer.revive(now: nodes.now)
+        nodes[1].at(nodes.now).balancer.revive()
         nodes.advance(milliseconds: 3_000)
         #expect(leader() != NodeID(1))
 
-        nodes[1].balancer.reclaimLeaderships(now: nodes.now)
+        nodes[1].at(nodes.now).balancer.reclaimLeaderships()
         nodes.advance(milliseconds: 500)
         #expect(leader() == NodeID(1))
     }

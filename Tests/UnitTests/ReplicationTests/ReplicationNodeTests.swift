@@ -3,6 +3,7 @@ import LogStore
 import Logging
 import NIOCore
 import NIOPosix
+import NodeTypes
 import PeerLink
 import Primitives
 import QueueHost

@@ -243,7 +243,7 @@ import Topology
             #expect(nodes[1].replicaState(of: group)?.isServing == true)
             #expect(nodes[1].replicaState(of: group)?.term == Term(1))
         }
-        #expect(nodes[3].replicaGroups == [.topology] + groups.sorted())
+        #expect(nodes[3].groups == [.topology] + groups.sorted())
     }
 
     /// This includes a single-member group, which its own vote elects.
@@ -263,7 +263,7 @@ import Topology
         let payload = try #require(outbox.take().first)
         #expect(nodes[1].receive(payload, from: NodeID(2), now: nodes.now))
         nodes.runUntilIdle()
-        #expect(nodes[1].replicaGroups == [.topology])
+        #expect(nodes[1].groups == [.topology])
     }
 
     /// The cache counts only the entries' bytes, so an entry must not retain a much larger buffer.
@@ -379,8 +379,8 @@ import Topology
 
     private func damage(_ index: LogIndex, at node: UInt16, _ nodes: ToyNodes) throws -> EntryLocation {
         let location = try #require(nodes[node].inspector.location(of: .topology, at: index))
-        nodes[node].repair.scrubbed(
-            ScrubReport(segment: location.segment, bytes: 1, entries: [location]), now: nodes.now)
+        nodes[node].at(nodes.now).repair.scrubbed(
+            ScrubReport(segment: location.segment, bytes: 1, entries: [location]))
         nodes.runUntilIdle()
         return location
     }
@@ -407,7 +407,7 @@ import Topology
         let stranger = EntryLocation(
             group: GroupID(99), index: index, term: Term(1), segment: 1, offset: 0, length: 1, checksum: 0)
         let before = nodes.events[NodeID(2)]
-        nodes[2].repair.scrubbed(ScrubReport(segment: 2, bytes: 1, entries: [location, stranger]), now: nodes.now)
+        nodes[2].at(nodes.now).repair.scrubbed(ScrubReport(segment: 2, bytes: 1, entries: [location, stranger]))
         nodes.runUntilIdle()
         #expect(nodes.events[NodeID(2)] == before && nodes[2].repair.totals == RepairTotals())
     }
@@ -420,7 +420,7 @@ import Topology
             DamagedRecord(.configuration, group: .topology, segment: 1, offset: 5_100),
             DamagedRecord(.configuration, group: GroupID(99), segment: 1, offset: 5_200),
         ]
-        nodes[3].repair.scrubbed(ScrubReport(segment: 1, bytes: 1, records: damaged), now: nodes.now)
+        nodes[3].at(nodes.now).repair.scrubbed(ScrubReport(segment: 1, bytes: 1, records: damaged))
         nodes.runUntilIdle()
         let writtenRecords = try #require(nodes.records[NodeID(3)]?.dropFirst(count))
         #expect(writtenRecords.count == 2)

@@ -45,6 +45,6 @@ extension ToyNodes {
     }
 
     func messages(in queue: QueueRecord, on node: UInt16) -> Int? {
-        self[node].queues.status(of: queue.group)?.messagesReady
+        self[node].queues.monitor.status(of: queue.group)?.messagesReady
     }
 }

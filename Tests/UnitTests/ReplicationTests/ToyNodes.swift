@@ -260,7 +260,7 @@ final class ToyNodes {
 
     private func reportClock(of peer: NodeID, to shard: Shard) {
         heartbeats += 1
-        shard.clock.receive(wall, sequence: heartbeats, from: peer, now: now)
+        shard.receive(clock: wall, sequence: heartbeats, from: peer, now: now)
     }
 
     /// Partitions a node from all others.
@@ -342,7 +342,7 @@ final class ToyNodes {
             let read = { [self] in
                 if let bodies = request.bodies {
                     let outcome = bodies.run { readRange($1, at: $0, of: shard) }
-                    return shard.entryLoader.bodiesRead(request.id, outcome, now: now)
+                    return shard.at(now).entryLoader.bodiesRead(request.id, outcome)
                 }
                 bytesRead.whole += request.byteCount
                 let readable = request.locations.prefix { location in
@@ -350,7 +350,7 @@ final class ToyNodes {
                 }
                 let entries = readable.compactMap { entry($0, of: shard) }
                 let failure = readable.isEmpty ? request.locations.first.map(EntryReadFailure.damaged) : nil
-                shard.entryLoader.readCompleted(request.id, failure.map { .failure($0) } ?? .success(entries), now: now)
+                shard.readCompleted(request.id, failure.map { .failure($0) } ?? .success(entries), now: now)
             }
             if delaysReads { heldReads.append(read) } else { read() }
         }
@@ -374,7 +374,7 @@ final class ToyNodes {
         scanChunks += queueOutput.scanChunks.map(\.answer)
         for (request, isConfirmed) in output.metadataAnswers { metadataAnswers[request] = isConfirmed }
         for request in output.metadataSyncRequests { shard.metadataQueries.answer(request) }
-        for work in output.snapshotWork { shard.snapshotJobs.finished(work.id, work.run(), now: now) }
+        for work in output.snapshotWork { shard.at(now).snapshotJobs.finished(work.id, work.run()) }
         completeWrites(of: shard)
     }
 

@@ -36,16 +36,16 @@ import Topology
         let (nodes, queue, client) = try cluster()
         client.publish("before")
         let last = try #require(nodes[1].replicaState(of: queue)).lastIndex
-        nodes[1].tracer.trace("behind", in: queue)
+        nodes[1].trace("behind", in: queue)
         #expect(steps(nodes, "behind").first == Step(.appended, last))
         nodes.cut = [NodeID(3)]
         client.publish("meanwhile")
-        nodes[1].tracer.trace("cut", in: queue)
+        nodes[1].trace("cut", in: queue)
         let index = last.next
         #expect(steps(nodes, "cut").contains(Step(.committed, index)))
         #expect(!steps(nodes, "cut").contains(Step(.stored, index, NodeID(3))))
         // A follower does not trace the queue.
-        nodes[2].tracer.trace("elsewhere", in: queue)
+        nodes[2].trace("elsewhere", in: queue)
         #expect(nodes[2].tracer.journal.records.isEmpty)
         let stored = [NodeID(1), NodeID(2)].map { Step(.stored, last, $0) }
         #expect(Set(steps(nodes, "behind")).isSuperset(of: stored + [Step(.committed, last)]))
@@ -57,7 +57,7 @@ import Topology
         nodes.stalled = Set(ToyNodes.nodes)
         let size = 600_000
         for _ in 0..<ProposalWindow.bounds.upperBound / size + 4 { client.publish(String(repeating: "x", count: size)) }
-        nodes[1].tracer.trace("last", in: queue)
+        nodes[1].trace("last", in: queue)
         #expect(steps(nodes, "last").isEmpty)
         for node in ToyNodes.nodes { nodes.release(node) }
         let last = try #require(nodes[1].replicaState(of: queue)).lastIndex

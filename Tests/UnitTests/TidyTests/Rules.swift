@@ -101,6 +101,14 @@ enum Rules {
         }
     }
 
+    /// `package` access cannot hide a shard from one module of the package, so this rule does.
+    static func shardViews(_ file: SourceFile) -> [Finding] {
+        guard file.module == "Management" else { return [] }
+        return findings(file) { code in
+            code.contains(#/\bShard\b|(broker|replication|\$0)\.(shard|driver|wiring)\b/#) ? "use ShardView" : nil
+        }
+    }
+
     static func width(_ file: SourceFile) -> [Finding] {
         guard !file.isGenerated else { return [] }
         return file.lines.enumerated().filter { $0.element.count > 120 }.map {

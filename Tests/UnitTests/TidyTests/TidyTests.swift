@@ -21,6 +21,7 @@ import Testing
     @Test func importsFollowTheLayering() throws { try check(["Sources"], Rules.allowedImports) }
     @Test func pureCodeUsesNoClockRandomnessOrThreads() throws { try check(["Sources"], Rules.purity) }
     @Test func gatewayIsProtocolNeutral() throws { try check(["Sources"], Rules.protocolNeutrality) }
+    @Test func managementSeesOnlyViewsOfShards() throws { try check(["Sources"], Rules.shardViews) }
     @Test func sourcesHaveNoForcedTriesOrCasts() throws { try check(["Sources"], Rules.force) }
     @Test func testHooksAreConditional() throws { try check(["Sources"], Rules.testHooks) }
     @Test func onlyTheRulesKnowOldLevels() throws { try check(["Sources"], Rules.oldRules) }

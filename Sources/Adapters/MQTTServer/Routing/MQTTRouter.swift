@@ -280,7 +280,7 @@ package final class MQTTRouter: TopicBridge {
         case .tick(let now): if now - lastTick >= MQTTRouter.tickInterval { tick(now: now) }
         case .leaderChanged(let group, let node, let term):
             hostsByStore[group]?.store.leaderChanged(to: node, term: term)
-        case .nodeUp(let node), .nodeDown(let node), .peerLinkReset(let node):
+        case .liveness(.up(let node, _)), .liveness(.suspected(let node, _)), .peerLinkReset(let node):
             mesh.peerLinkChanged(node)
             for host in hostsInOrder { host.store.peerLinkChanged(node) }
         case .gatewayMessage(let payload, let sender, _):

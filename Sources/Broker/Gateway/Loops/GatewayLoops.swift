@@ -1,4 +1,5 @@
 package import Logging
+import NodeTypes
 package import Primitives
 
 /// Distributes a node's events to the gateways of all its event loops. The main loop's gateway receives each event
@@ -91,10 +92,10 @@ package final class GatewayLoops {
             // A reply address can name a loop that this node had before a restart. The main loop then answers that
             // there is no such channel.
             if let channel = channel(to: loop) { channel.post(.node(event)) } else { main.receive(event) }
-        case .tick, .nodeUp, .nodeDown, .peerLinkReset:
+        case .tick, .liveness(.up), .liveness(.suspected), .peerLinkReset:
             sharePeers(with: event)
             fallthrough
-        case .leaderChanged, .leaderMessage, .votedFor, .nodeLate:
+        case .leaderChanged, .leaderMessage, .votedFor, .liveness:
             main.receive(event)
             broadcast(.node(event))
         case .topologyStepped(let steps):
@@ -117,7 +118,7 @@ package final class GatewayLoops {
         let members = node.members
         // A peer can be up before it is a member.
         var knownNodes = Set(members + sentPeers.up + sentPeers.ended + [node.nodeID])
-        if case .nodeUp(let peer) = event { knownNodes.insert(peer) }
+        if case .liveness(.up(let peer, _)) = event { knownNodes.insert(peer) }
         let sortedNodes = knownNodes.sorted()
         let peers = PeerStates(
             members: members, up: sortedNodes.filter(node.isUp), linked: sortedNodes.filter(node.isLinked),

@@ -1,3 +1,4 @@
+import NodeTypes
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -56,7 +57,7 @@ extension GatewayEvent {
     /// The node whose peer link begins a new epoch with this event.
     var lostPeerLink: NodeID? {
         switch self {
-        case .nodeDown(let node), .peerLinkReset(let node): node
+        case .liveness(.suspected(let node, _)), .peerLinkReset(let node): node
         default: nil
         }
     }

@@ -1,3 +1,4 @@
+package import NodeTypes
 package import Primitives
 
 /// The node's failure detector, shared by all Raft groups.
@@ -272,4 +273,12 @@ extension NodeLiveness.Peer {
         if case .suspected = status { return false }
         return true
     }
+}
+
+/// The failure detector's current view of one node.
+package enum LivenessStatus: Hashable, Sendable {
+    /// The node has not been heard from since the detector started, and its first timeout has not expired.
+    case unknown
+    case up(Incarnation)
+    case suspected(SuspicionReason)
 }

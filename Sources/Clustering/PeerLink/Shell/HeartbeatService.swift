@@ -1,5 +1,6 @@
 package import Logging
 package import NIOCore
+package import NodeTypes
 package import Primitives
 import Synchronization
 

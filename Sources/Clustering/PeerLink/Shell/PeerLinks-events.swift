@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import NodeTypes
 package import Primitives
 
 extension PeerLinks: PeerConnectionOwner {

@@ -1,5 +1,6 @@
 package import Logging
 package import NIOCore
+import NodeTypes
 package import Primitives
 
 package struct PeerTraffic: Hashable, Sendable {

@@ -17,7 +17,7 @@ extension QueueService {
     ///
     /// - Parameter ticket: identifies the answer in `QueueOutput.scanChunks`.
     package func readScanChunk(_ request: ScanChunkRequest, of group: GroupID, ticket: UInt64, now: Instant) {
-        host.now = now
+        host.advance(to: now)
         queues[group]?.replica.wake()
         guard let queue = queues[group], queue.replica.isServing else {
             host.expediteElection(of: group)

@@ -67,7 +67,7 @@ package final class StreamService {
 
     /// Handles the result of an item of `QueueOutput.streamJobs`.
     package func finished(_ id: UInt64, _ result: StreamJob.Result, now: Instant) {
-        host.now = now
+        host.advance(to: now)
         completions.removeValue(forKey: id)?(result)
     }
 

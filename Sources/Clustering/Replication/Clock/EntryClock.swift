@@ -1,16 +1,16 @@
-package import Primitives
+import Primitives
 
 /// Assigns timestamps to entries from the `ClusterClock`. A timestamp never precedes that of the group's newest entry.
 package final class EntryClock {
     /// How long a new leader holds commands back while it waits for clock readings from a majority of the nodes.
     private static let majorityTimeout = Interval.seconds(1)
 
-    private unowned let shard: any ShardContext
+    private unowned let shard: ShardContext
     private var clusterClock = ClusterClock()
     /// When waiting commands are proposed even without clock readings from a majority.
     private(set) var nextDeadline = Instant.distantFuture
 
-    init(_ shard: any ShardContext) { self.shard = shard }
+    init(_ shard: ShardContext) { self.shard = shard }
 
     func record(_ wall: WallTime, at now: Instant) { clusterClock.record(wall, at: now) }
 
@@ -18,14 +18,11 @@ package final class EntryClock {
 
     func forget(_ node: NodeID) { clusterClock.forget(node) }
 
-    /// Records the clock reading in a peer's heartbeat.
-    package func receive(_ wall: WallTime, sequence: UInt64, from node: NodeID, now: Instant) {
-        shard.now = now
-        guard shard.peers[node] != nil else { return }
-        shard.workers.enqueue(.clock(node, wall, sequence: sequence))
+    /// Records the clock reading in a peer's heartbeat, and returns whether it has made the cluster's time known.
+    func receive(_ wall: WallTime, sequence: UInt64, from node: NodeID) -> Bool {
         let wasKnown = clusterClock.isKnown
-        clusterClock.record(wall, of: node, sequence: sequence, at: now)
-        if !wasKnown && clusterClock.isKnown { proposeWaiting() }
+        clusterClock.record(wall, of: node, sequence: sequence, at: shard.now)
+        return !wasKnown && clusterClock.isKnown
     }
 
     /// On a leader, returns the timestamp for a new entry. It is never before the newest entry, which may come from an
@@ -56,15 +53,7 @@ package final class EntryClock {
         return true
     }
 
-    func runTimers() {
-        if nextDeadline <= shard.now { proposeWaiting() }
-    }
-
-    /// Retries the commands that were waiting for the peers' clock readings. A group that must still wait sets a timer.
-    private func proposeWaiting() {
-        nextDeadline = .distantFuture
-        for replica in shard.idle.inUse where replica.hasPending { shard.enqueue(replica) }
-    }
+    func endWait() { nextDeadline = .distantFuture }
 
     /// Whether some group's timestamps may come from the local clock alone, because no majority has reported its own.
     package var usesLocalClock: Bool {

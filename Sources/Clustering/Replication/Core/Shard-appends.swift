@@ -56,7 +56,7 @@ extension Shard {
         invariant(
             entries.last.map { $0.index == append.lastIndex && $0.term == append.entriesTerm } ?? true,
             "the attached entries are those of the current log, not stale ones from a read buffer")
-        peers.outboxes[node]?.outbox.append(.raft, group: replica.group, sizeHint: size + 64) {
+        peers.send(.raft, group: replica.group, to: node, sizeHint: size + 64) {
             RaftMessage.append(append).encode(into: &$0)
             for entry in entries { $0.write(entry.bytes) }
         }
@@ -82,7 +82,7 @@ extension Shard {
             append.prevIndex < replica.raft.commit && now - (peers[node]?.upSince ?? .zero) < .seconds(30)
             && replica.group != .topology && replica.peers.allSatisfy(isUp)
         let limit = min(configuration.tickBytesLimit, isThrottled ? Shard.appendLimit / 4 : .max)
-        return peers[node]?.isBackedUp ?? false || peers.outboxes[node]?.outbox.byteCount ?? 0 >= limit
+        return peers[node]?.isBackedUp ?? false || peers.queuedBytes(for: node) >= limit
     }
 
     /// Queues an unsent append for a disk read of its entries, or for a later tick if the peer link is congested.
@@ -116,7 +116,7 @@ extension Shard {
             guard let state = peers[peer], !state.isBackedUp else { continue }
             let isNext = !state.appendsHavePriority && pendingWork.postponedAppends.contains { $0.to == peer }
             // Assign only on a change, because writing the peer's state costs more than reading it.
-            if isNext != state.appendsHavePriority { peers[peer]?.appendsHavePriority = isNext }
+            if isNext != state.appendsHavePriority { peers.giveAppendsPriority(isNext, to: peer) }
         }
     }
 

@@ -55,9 +55,6 @@ extension Shard {
         return isLogDurable ? configuration.backlogLimit : configuration.backlogLimit / 2
     }
 
-    /// Makes the replica wait until fewer bytes are queued for the disk.
-    func awaitDisk(_ replica: Replica) { pendingWork.awaitingDisk.insert(replica.group) }
-
     /// Lets the groups continue that were waiting for the disk, in random order so that none is always last.
     func resumeAwaitingDisk() {
         guard !pendingWork.awaitingDisk.isEmpty, barriers.entryBytes < configuration.backlogLimit else { return }
@@ -70,15 +67,21 @@ extension Shard {
         }
     }
 
+    /// Retries the commands that were waiting for the peers' clock readings. A group that must still wait sets a timer.
+    func proposeWaitingForTime() {
+        clock.endWait()
+        for replica in idle.inUse where replica.hasPending { enqueue(replica) }
+    }
+
     /// Returns the size of the new entry, or nil if Raft accepts none.
     private func proposeEntry(_ replica: Replica, _ leadership: Leadership, sizeLimit: Int) -> Int? {
         invariant(replica.leadership === leadership, "commands are proposed in the leadership that accepted them")
         invariant(!leadership.pending.isEmpty, "Raft reserves an index only if there are commands to fill it")
-        let wasIdle = !inPlace(&replica.raft) { $0.hasUncommitted }
-        replica.raft.recipients = recipients(replica)
+        let wasIdle = !replica.hasUncommitted
+        let recipients = recipients(replica)
         ready.removeAll()
         let waiting = leadership.pending.batchCount
-        guard let index = replica.raft.propose(count: 1, into: &ready),
+        guard let index = replica.proposeEntry(to: recipients, into: &ready),
             let commands = leadership.pending.takeEntry(sizeLimit: sizeLimit)
         else { return nil }
         invariant(index == replica.tail.end, "a proposed entry directly follows the cached log")
@@ -98,19 +101,6 @@ extension Shard {
         perform(replica, incoming: [entry])
         deferAppend(replica, entry)
         return entry.bytes.count
-    }
-
-    /// Queues commands for the next entry. They are dropped if this replica is not the leader.
-    func submit(_ batch: Proposal, to replica: Replica) {
-        guard let leadership = replica.leadership else { return }
-        leadership.pending.append(batch)
-        enqueue(replica)
-    }
-
-    /// Like `submit`, for the command that changes the rules by which all waiting commands must be applied.
-    func submit(upgrade: Proposal, to replica: Replica) {
-        replica.leadership?.pending.prepend(upgrade)
-        enqueue(replica)
     }
 
     // MARK: Applying

@@ -15,7 +15,7 @@ extension Shard {
 
     /// Counts an entry that some followers were not sent yet, and sends all deferred entries at `deferredBytesLimit`.
     func deferAppend(_ replica: Replica, _ entry: Entry) {
-        guard inPlace(&replica.raft, { $0.hasDeferredAppends }) else { return }
+        guard replica.hasDeferredAppends else { return }
         if replica.thrifty.deferredSince == nil { scheduleDeferred(of: replica) }
         replica.thrifty.hold(bytes: entry.bytes.count, at: now)
         guard replica.thrifty.heldBytes >= ShardConfiguration.deferredBytesLimit else { return }

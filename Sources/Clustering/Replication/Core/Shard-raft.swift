@@ -13,7 +13,7 @@ extension Shard {
     private func step(_ replica: Replica, incoming: [Entry], _ body: (inout RaftCore, inout RaftReady) -> Void) {
         invariant(replicas[replica.group] === replica, "a removed replica takes no Raft steps")
         ready.removeAll()
-        body(&replica.raft, &ready)
+        replica.step(into: &ready, body)
         perform(replica, incoming: incoming)
         if readiness.hasLagging { readiness.noteProgress(replica) }
         while let group = pendingWork.suspectedLeaders.popLast() {
@@ -21,9 +21,6 @@ extension Shard {
         }
         reportEligibility()
     }
-
-    /// Schedules a message that tells the leader that this replica has regained the right to vote or lead.
-    func eligibilityChanged(_ replica: Replica) { pendingWork.regainedEligibility.append(replica.group) }
 
     /// Makes followers that have regained the right to vote or lead say so, by resending their last append reply. An
     /// idle leader sends no appends, so it would not find out otherwise.
@@ -49,8 +46,7 @@ extension Shard {
         }
         if let from = ready.truncateFrom { truncate(replica, from: from) }
         if let range = ready.persist { recordConfigurations(in: incoming, range, replica) }
-        if replica.needsMetadataWrite || replica.configurationIndex != inPlace(&replica.raft, { $0.configurationIndex })
-        {
+        if replica.needsMetadataWrite || replica.hasNewConfiguration {
             if replica.needsMetadataWrite { writeReplicaMetadata(replica) }
             configurationChanged(replica)
         }
@@ -118,6 +114,25 @@ extension Shard {
         if replica.isVolatile { treatAsDurable(replica, hardState, persistedRange) }
     }
 
+    /// On a leader, records a commit's time and latency, and adds a term's first commit to the event journal.
+    private func noteCommit(_ replica: Replica) {
+        guard let leadership = replica.leadership else { return }
+        if leadership.awaitsCommit {
+            note(.committed(replica.group, replica.raft.term), of: replica)
+            reports.note(.firstCommit(replica.raft.term), of: replica, at: now)
+        }
+        leadership.awaitsCommit = false
+        leadership.lastProgress = now
+        leadership.release(from: &proposalWindow, through: replica.raft.commit)
+        guard let timed = leadership.timedEntry, replica.raft.commit >= timed.index else { return }
+        leadership.commitTime = now - timed.sample.time
+        reports.times.commits.note(leadership.commitTime)
+        if !replica.isVolatile && !planted(.ignoresSlowCommits) {
+            proposalWindow.committed(timed.sample, writeTime: barriers.writeTime, now: now)
+        }
+        leadership.timedEntry = nil
+    }
+
     /// Tells Raft that records are durable without waiting for the disk. Only for groups that do not survive a restart.
     private func treatAsDurable(_ replica: Replica, _ hardState: HardState?, _ entries: ClosedRange<LogIndex>?) {
         guard hardState != nil || entries != nil else { return }
@@ -167,10 +182,15 @@ extension Shard {
         case .vote, .voteReply: startHistories.send(beforeVoteTo: node)
         default: break
         }
-        peers.outboxes[node]?.outbox.append(.raft, group: group) { message.encode(into: &$0) }
+        peers.send(.raft, group: group, to: node) { message.encode(into: &$0) }
     }
 
     // MARK: Roles
+
+    func leaderSuspected(_ replica: Replica) { step(replica) { $0.leaderSuspected(into: &$1) } }
+
+    /// Makes a leader give up without a successor. `LeadershipBalancer.transfer` names one, and spares the election.
+    func stepDown(_ replica: Replica) { step(replica) { $0.quorumLost(into: &$1) } }
 
     private func roleChanged(_ replica: Replica, to role: RaftRole) {
         // Let the machine pass on or refuse what it was holding for a candidacy.
@@ -245,7 +265,7 @@ extension Shard {
     // MARK: Node log completions
 
     package func logCompleted(_ completions: [LogCompletion], now: Instant) {
-        self.now = now
+        advance(to: now)
         for completion in completions {
             invariant(
                 ShardLayout.shard(ofTicket: completion.ticket) == number, "a log write completes on its own shard")
@@ -260,8 +280,12 @@ extension Shard {
                     guard let replica = replicas[group] else { continue }
                     step(replica) { $0.durable(hardState: state, into: &$1) }
                 case .snapshot(let group):
-                    guard let replica = replicas[group] else { continue }
-                    snapshotTaker.snapshotDurable(replica)
+                    guard let replica = replicas[group], let snapshot = snapshotTaker.takeDurable(replica) else {
+                        continue
+                    }
+                    // After compaction, a follower could get the deferred appends only with a snapshot.
+                    if replica.raft.hasDeferredAppends { flushDeferred(replica) }
+                    snapshotTaker.compact(replica, through: snapshot)
                 case .installation(let group):
                     guard let replica = replicas[group] else { continue }
                     snapshotReceiver.installationDurable(replica)
@@ -289,20 +313,6 @@ extension Shard {
             release(old)
         } else {
             release(location)
-        }
-    }
-
-    /// Tells the node log that the entries at these locations are no longer needed.
-    func release(_ locations: [EntryLocation]) {
-        for location in locations { release(location) }
-    }
-
-    func release(_ location: EntryLocation) {
-        if let last = output.releases.indices.last, output.releases[last].segment == location.segment {
-            output.releases[last].bytes += Int(location.length)
-            output.releases[last].count += 1
-        } else {
-            output.releases.append(SegmentRelease(segment: location.segment, bytes: Int(location.length), count: 1))
         }
     }
 
@@ -355,12 +365,12 @@ extension Shard {
         {
             return campaigns.received(message, from: node, replica)
         }
-        if case .vote = message { replica.raft.reportsLogEnd = topology.isEnabled(.fastElections) }
+        if case .vote = message { replica.reportLogEndInVotes(topology.isEnabled(.fastElections)) }
         let configurations = Shard.configurations(in: entries).map {
             IndexedConfiguration(index: $0.index, configuration: replica.configuration(of: $0.descriptor))
         }
         step(replica, incoming: entries) { $0.receive(message, from: node, configurations: configurations, into: &$1) }
-        if case .appendReply(let reply) = message, !reply.mayVote { membership.noteVoteless(node, replica) }
+        if case .appendReply(let reply) = message, !reply.mayVote { memberProgress.noteVoteless(node, replica) }
         campaigns.received(message, from: node, replica)
     }
 

@@ -29,12 +29,6 @@ private struct SweepTimeouts {
 
 // The sweep: one timer checks all recently active groups for retransmissions and snapshots. Idle groups cost nothing.
 extension Shard {
-    func scheduleSweep(_ replica: Replica) {
-        guard !replica.workFlags.isActive else { return }
-        replica.workFlags.isActive = true
-        pendingWork.sweep.add(replica.group, by: now + configuration.sweepInterval)
-    }
-
     func sweep() {
         guard pendingWork.sweep.next <= now else { return }
         let groups = pendingWork.sweep.take(due: now)
@@ -45,7 +39,7 @@ extension Shard {
             idle.wake(replica)
             replica.workFlags.isActive = false
             if let leadership = replica.leadership { sweepLeader(replica, leadership, timeouts) }
-            logBudget.estimate(replica)
+            snapshotTaker.budget.estimate(replica)
             snapshotTaker.takeIfWorthwhile(replica)
             if !replica.damaged.isEmpty {
                 repair.requestEntries(replica)
@@ -56,21 +50,20 @@ extension Shard {
             idle.makeIdleIfUnused(replica)
             if !replica.workFlags.isActive && !replica.hasClients { replica.releaseMemory() }
         }
-        logBudget.enforce(activeGroups: groups.count)
+        snapshotTaker.budget.enforce(activeGroups: groups.count)
     }
 
     private func sweepLeader(_ replica: Replica, _ leadership: Leadership, _ timeouts: SweepTimeouts) {
         balancer.abortIfTimedOut(replica)
         if leadership.awaitsSuccessor { balancer.handOver(replica) }
-        membership.repeatConfigurationForVotelessMembers(replica)
+        memberProgress.repeatConfigurationForVotelessMembers(replica, by: membership.repeatConfiguration)
         if replica.raft.needsCommitBroadcast { step(replica) { $0.broadcastCommit(into: &$1) } }
         let awaitsQuorum = replica.raft.hasUncommitted || replica.raft.hasPendingReads
         if awaitsQuorum {
             scheduleSweep(replica)
             // A sole voter keeps leading with a slow disk, because nobody could replace it.
             guard now - leadership.lastProgress < timeouts.quorumTimeout || replica.isSoleVoter else {
-                step(replica) { $0.quorumLost(into: &$1) }
-                return
+                return stepDown(replica)
             }
         }
         // A pause must expire even if a stalled disk reports no completion.

@@ -11,55 +11,50 @@ package import Topology
 /// randomness from its seed. It is confined to its event loop.
 ///
 /// The shard itself implements the path of an entry: proposing, replicating and applying. Everything else belongs to
-/// one of its `ShardComponents`.
-package final class Shard {
-    let identity: PeerIdentity
-    let configuration: ShardConfiguration
-    package let layout: ShardLayout
-    /// The shard's number: zero for the main shard, and from 1 for worker shards.
-    package let number: Int
-    /// The monotonic time of the event that the shard is handling.
-    package internal(set) var now = Instant.zero
-    var random: SeededRandom
-
-    /// The local copy of the cluster's metadata.
-    package internal(set) var topology = Topology()
-    var replicas: [GroupID: Replica] = [:]
-    /// The groups in ascending order. All iteration uses this, so that it is deterministic.
-    var groups: [GroupID] = []
-    var peers = Peers()
-
-    var pendingWork = PendingWork()
+/// one of its components.
+package final class Shard: ShardContext {
     var ready = RaftReady()
-    var output = ShardOutput()
-
-    // Workers only: the state received from the main shard, and the requests to send it at the end of the tick.
-    var mainState = MainShardState()
-    var requests: [WorkerRequest] = []
-
-    var cache: EntryCacheBudget
-    var barriers: DurabilityBarriers
-    var recordDeferral = RecordDeferral()
     var proposalWindow: ProposalWindow
-
-    /// The initializer sets the components last, because they refer to the shard.
-    private(set) var components: ShardComponents!
     /// Whether the members of the metadata group have changed since the list of peers was last updated.
     var haveMembersChanged = false
-    private var lastRequestID: UInt64
     /// The registered kinds of state machines. Set once, by the initializer.
     private(set) var services: [(kind: GroupKind, service: any MachineService)] = []
-    var reports = Reports()
 
-    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
-    var planted = BugSwitch<ShardBug>()
+    // Components that see only the `ShardContext` and what they are given here.
+    package private(set) lazy var clock = EntryClock(self)
+    package private(set) lazy var tracer = MessageTracer(self)
+    package private(set) lazy var entryLoader = EntryLoader(self)
+    package private(set) lazy var snapshotJobs = SnapshotJobs(self)
+    private(set) lazy var snapshotSender = SnapshotSender(self, jobs: snapshotJobs, loader: entryLoader)
+    private(set) lazy var snapshotTaker = SnapshotTaker(self, jobs: snapshotJobs)
+    private(set) lazy var addressSnapshots = AddressSnapshotScheduler(self, taker: snapshotTaker)
+    private(set) lazy var catchUps = CatchUpScheduler(self, sender: snapshotSender, loader: entryLoader)
+    private(set) lazy var metadataProposer = MetadataProposer(self)
+    private(set) lazy var lateLeaders = LateLeaders(self)
+    package private(set) var healer: ReplicaHealer!
 
-    package var node: NodeID { identity.node }
-    package var incarnation: Incarnation { identity.incarnation }
-    package var directoryID: StoreID { identity.directoryID }
-    /// Index of the last metadata entry applied here.
-    package var topologyApplied: LogIndex { isMain ? replicas[.topology]?.applied ?? .zero : topology.lastApplied }
-    var isMain: Bool { number == 0 }
+    // Components that step Raft or reach other shards. A step can call any component, so these see the whole shard.
+    package private(set) var lifecycle: ReplicaLifecycle!
+    package private(set) lazy var idle = IdleReplicas(self)
+    package private(set) lazy var workers = WorkerShards(self)
+    package private(set) lazy var campaigns = CampaignScheduler(self)
+    package private(set) lazy var balancer = LeadershipBalancer(self)
+    package private(set) lazy var readiness = ReplicaReadiness(self)
+    package private(set) lazy var metadataQueries = MetadataQueries(self)
+    package private(set) lazy var repair = EntryRepair(self)
+    package private(set) lazy var startHistories = StartHistoryExchange(self)
+    package private(set) lazy var verifier = DirectoryVerifier(self)
+    package private(set) lazy var counts = CountExchange(self)
+    package private(set) lazy var rollbacks = RollbackDetector(self)
+    package private(set) lazy var directories = DirectoryRegistry(self)
+    private(set) lazy var epochs = EpochStarter(self)
+    private(set) lazy var lossRecovery = LossRecovery(self)
+    private(set) lazy var leaders = LeaderDirectory(self)
+    private(set) lazy var absences = AbsenceDetector(self)
+    private(set) lazy var membership = MembershipReconciler(self)
+    private(set) lazy var snapshotReceiver = SnapshotReceiver(self)
+    private(set) lazy var logVerifier = LogVerifier(self)
+    private(set) lazy var linearizableReads = LinearizableReads(self)
 
     /// Creates the main shard. If the configuration asks for worker shards, `WorkerShards.start` has to follow.
     ///
@@ -87,7 +82,7 @@ package final class Shard {
             number, node: main.node, recovered, main.configuration, services: main.services.map { type(of: $1) },
             seed: main.random.next(), now: main.now)
         topology = main.topology
-        mainState = MainShardState(of: main)
+        copyMainState(main.stateForWorkers)
         lossRecovery.enter(mainState.epoch)
         for peer in main.peerNodes { addPeer(peer) }
         for group in recovered.groups where hosts(group.group) { lifecycle.restore(group) }
@@ -97,17 +92,11 @@ package final class Shard {
         _ number: Int, node: NodeID, _ recovered: RecoveredDirectory, _ configuration: ShardConfiguration,
         services: [any MachineService.Type], seed: UInt64, now: Instant
     ) {
-        self.identity = PeerIdentity(node: node, directoryID: recovered.directoryID, incarnation: recovered.incarnation)
-        self.configuration = configuration
         proposalWindow = ProposalWindow(shards: configuration.shards)
-        self.layout = ShardLayout(shards: configuration.shards)
-        self.number = number
-        self.lastRequestID = UInt64(number)
-        self.barriers = DurabilityBarriers(firstTicket: ShardLayout.firstTicket(of: number))
-        self.random = SeededRandom(seed: seed)
-        self.cache = EntryCacheBudget(limit: configuration.cacheLimit)
-        self.now = now
-        self.components = ShardComponents(self, recovered: recovered)
+        let identity = PeerIdentity(node: node, directoryID: recovered.directoryID, incarnation: recovered.incarnation)
+        super.init(number, identity: identity, configuration, seed: seed, now: now)
+        healer = ReplicaHealer(self, clock: clock, proposer: metadataProposer)
+        lifecycle = ReplicaLifecycle(self, recovered)
         let host = MachineHost(self)
         self.services = services.map { ($0.kind, $0.init(host: host)) }
         precondition(Set(self.services.map(\.kind) + [.metadata]).count == services.count + 1, "one service per kind")
@@ -126,42 +115,39 @@ package final class Shard {
         lifecycle.hostAllQueues()
     }
 
-    /// Whether a group is assigned to this shard, regardless of whether the node has a replica of it.
-    func hosts(_ group: GroupID) -> Bool { layout.shard(of: group) == number }
-
-    /// Whether the local metadata has applied the entry that records this node's current start. Until then the node is
-    /// replaying old entries, so the metadata may still show things that were deleted or revoked long ago.
-    package var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
-
-    /// The cluster's initial members; empty until the cluster is bootstrapped.
-    package var initialMembers: [GroupDescriptor.Member] {
-        replicas[.topology]?.initialDescriptor.members ?? mainState.initialMembers
+    /// Begins an input at this time, for a caller outside the shard that passes the input to a component.
+    package func at(_ now: Instant) -> Shard {
+        advance(to: now)
+        return self
     }
 
-    /// Returns a request ID that is unique in this process, for disk reads, follower requests and state machines alike.
-    func nextRequestID() -> UInt64 {
-        lastRequestID += UInt64(layout.workers + 1)
-        return lastRequestID
+    /// Tells all shards that the node's disk alarm was raised or cleared. The shard has to be flushed afterwards.
+    package func setDiskAlarm(_ isRaised: Bool, now: Instant) {
+        advance(to: now)
+        workers.enqueue(.task { $0.setDiskAlarm(isRaised, now: $0.now) })
+        snapshotTaker.budget.setDiskAlarm(isRaised)
+    }
+
+    /// Proposes a change of the metadata. The outcome arrives as a `TopologyApplied` with the returned id once the
+    /// local replica has applied it, or in `ShardOutput.topologyExpired`. A worker shard learns no outcome.
+    package func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID {
+        at(now).metadataProposer.propose(command)
+    }
+
+    package func trace(_ trace: String, in group: GroupID) {
+        workers.run(for: group) { $0.tracer.trace(trace, in: group) }
     }
 
     // MARK: Replicas
 
-    /// All replicas, in the order of their groups.
-    var allReplicas: ReplicaSequence { ReplicaSequence(self) }
-
     func addReplica(_ replica: Replica) {
-        invariant(hosts(replica.group), "a replica runs on the shard that its group is assigned to")
-        invariant(replicas[replica.group] == nil, "a node has at most one replica of a group")
-        replicas[replica.group] = replica
+        insert(replica)
         idle.replicaAdded(replica.group)
-        groups.insert(replica.group, at: position(of: replica.group))
         peers.noteMembers(of: replica)
         lossRecovery.replicaAdded(replica)
         readiness.replicaAdded(replica)
         trustEnforcer.restrict(replica)
     }
-
-    func position(of group: GroupID) -> Int { groups.partitioningIndex { $0 >= group } }
 
     /// Returns a group's leader and term, as far as this node knows. If this node has no replica and has not been told
     /// of a live leader, returns any live member with term 0. That member can redirect requests to the leader.
@@ -177,7 +163,7 @@ package final class Shard {
     /// this node joins it with an empty data directory.
     package func createMetadataGroup(members: [GroupDescriptor.Member], now: Instant) {
         invariant(isMain, "only the main shard hosts the metadata group")
-        self.now = now
+        advance(to: now)
         guard replicas[.topology] == nil, let first = members.map(\.node).min() else { return }
         lifecycle.create(.topology, GroupDescriptor(members: members, preferredLeader: first))
         // If disk damage lost only the metadata group's creation record, the recovered metadata already lists queues.
@@ -188,11 +174,11 @@ package final class Shard {
     /// - Parameter index: the index in the metadata log at which the replica is removed.
     func removeReplica(_ group: GroupID, at index: LogIndex) {
         replicas[group]?.machine?.willBeRemoved()
-        guard let replica = replicas.removeValue(forKey: group) else { return }
+        guard let replica = takeReplica(of: group) else { return }
         service(for: replica.initialDescriptor.kind)?.replicaRemoved(group)
         replica.leadership?.release(from: &proposalWindow)
         idle.replicaRemoved(group)
-        logBudget.forget(group)
+        snapshotTaker.budget.forget(group)
         readiness.replicaRemoved(group)
         membership.end(replica)
         leaders.setLeader(of: replica, from: replica.knownLeader, to: nil)
@@ -202,29 +188,15 @@ package final class Shard {
         replica.locations.forEach { locations.append($0) }
         barriers.add(.unneeded(locations))
         snapshotReceiver.abandon(replica)
-        invariant(groups[position(of: group)] == group, "`groups` lists every replica, in order")
-        groups.remove(at: position(of: group))
         write(.groupRemoved(group: group, at: index), of: replica)
         output.events.append(.replicaRemoved(group))
-    }
-
-    func enqueue(_ replica: Replica) {
-        guard !replica.workFlags.isQueued else { return }
-        replica.workFlags.isQueued = true
-        pendingWork.queued.append(replica.group)
-    }
-
-    /// Marks the replica as recently active, so that it is checked for retransmissions and snapshots.
-    func activate(_ replica: Replica) {
-        replica.election.lastActivity = now
-        scheduleSweep(replica)
     }
 
     // MARK: The end of a tick
 
     /// Ends the tick: applies committed entries, proposes pending commands, and returns the I/O to perform.
     package func flush(now: Instant, wall: WallTime) -> ShardOutput {
-        self.now = now
+        advance(to: now)
         clock.record(wall, at: now)
         if haveMembersChanged { syncPeersWithMembers() }
         if proposalWindow.takeProgress() { resumeAwaitingDisk() }
@@ -262,8 +234,7 @@ package final class Shard {
         }
         if !workers.isEmpty { workers.writeMarks() }
         for peer in peerNodes {
-            guard let box = peers.outboxes[peer] else { continue }
-            for payload in box.outbox.take() { output.payloads.append((peer, payload)) }
+            for payload in peers.takePayloads(for: peer) { output.payloads.append((peer, payload)) }
         }
         alternateAppendsWithCommands()
         output.ticket = barriers.close(hasRecords: !output.records.isEmpty, now: now)
@@ -272,11 +243,6 @@ package final class Shard {
             output.records = deferredRecords
         }
         return output
-    }
-
-    func write(_ record: LogRecord, of replica: Replica) {
-        output.records.append(record)
-        if replica.isVolatile { recordDeferral.addDeferrable() }
     }
 
     /// Removes and returns the records that can wait for a later tick.
@@ -297,31 +263,37 @@ package final class Shard {
 
     /// The earliest time at which a timer is due.
     package var nextDeadline: Instant {
-        var next = min(min(pendingWork.next, recordDeferral.until), components.nextDeadline)
+        var next = min(min(pendingWork.next, recordDeferral.until), min(idle.nextDeadline, clock.nextDeadline))
+        next = min(next, min(min(campaigns.nextDeadline, balancer.nextDeadline), healer.nextDeadline))
+        next = min(next, min(entryLoader.nextDeadline, absences.nextDeadline))
+        next = min(next, min(metadataProposer.nextDeadline, metadataQueries.nextDeadline))
+        next = min(next, min(membership.voters.nextDeadline, addressSnapshots.nextDeadline))
+        next = min(next, min(min(directories.nextDeadline, verifier.nextDeadline), startHistories.nextDeadline))
         for (_, service) in services { next = min(next, service.nextDeadline) }
         return next
     }
 
     /// Runs the due timers, such as those for campaigns, retransmissions and expiry.
     package func tick(now: Instant) {
-        self.now = now
+        advance(to: now)
         idle.runTimers()
         campaigns.runTimers()
         entryLoader.runTimers()
         for (_, service) in services { service.runTimers() }
         runTimeouts()
-        metadataProposer.runTimers()
+        if metadataProposer.expireRequests() { directories.checkAllDirectories() }
         sendDeferredAppends()
         for (_, service) in services { service.runLateTimers() }
         absences.runTimers()
         healer.runTimers()
         balancer.runTimers()
         directories.runTimers()
-        membership.runTimers()
+        membership.voters.runTimers()
+        addressSnapshots.runTimers()
         verifier.runTimers()
         startHistories.runTimers()
         metadataQueries.runTimers()
-        clock.runTimers()
+        if clock.nextDeadline <= now { proposeWaitingForTime() }
         sweep()
     }
 }

@@ -1,8 +1,3 @@
-#if TEST_HOOKS
-    import Primitives
-    package import Raft
-#endif
-
 /// A rule of the shard that the simulator breaks on purpose.
 package enum ShardBug: Sendable {
     /// A node counts as a group member even if it runs on another data directory than the configuration names.
@@ -54,18 +49,3 @@ package enum ShardBug: Sendable {
     /// The nodes without a replica are not told that its leader has stepped down.
     case keepsAnnouncements
 }
-
-#if TEST_HOOKS
-    extension Shard {
-        /// Injects a deliberate Raft bug into every existing replica, for the simulator.
-        package func plant(_ bug: RaftBug) {
-            for group in groups { replicas[group]?.raft.planted.activeBug = bug }
-        }
-
-        package func plant(_ bug: ShardBug) {
-            planted.activeBug = bug
-            guard bug == .skipsSurvivorReports else { return }
-            lossRecovery.assumeEmptyLogs()
-        }
-    }
-#endif

@@ -1,4 +1,5 @@
-package import PeerLink
+package import NodeTypes
+import PeerLink
 package import Primitives
 package import Raft
 

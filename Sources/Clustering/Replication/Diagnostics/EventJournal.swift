@@ -1,5 +1,5 @@
 package import NodeTypes
-package import PeerLink
+import PeerLink
 package import Primitives
 
 /// A change of peer liveness, leadership, membership or alarms, as observed by this node.

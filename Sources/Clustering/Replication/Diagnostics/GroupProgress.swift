@@ -17,9 +17,7 @@ package struct GroupProgress: Hashable, Sendable {
     package var commitTime: Interval
 }
 
-extension Shard {
-    package var groupsBeingCopied: [GroupID] { idle.inUse.filter(membership.isCopying).map(\.group) }
-
+extension ShardContext {
     package func progress(of group: GroupID) -> GroupProgress? {
         guard let replica = replicas[group] else { return nil }
         // An idle replica may not have been told yet that its leader has failed.

@@ -1,5 +1,5 @@
 package import NodeTypes
-package import Primitives
+import Primitives
 import Raft
 import Topology
 
@@ -18,17 +18,16 @@ package final class MessageTracer {
     /// The most entries of a queue that are traced at once. Further ones displace the oldest.
     private static let tracedLimit = 64
 
-    private unowned let shard: any ShardContext
+    private unowned let shard: ShardContext
     package private(set) var journal = TraceJournal()
     /// Traced messages that a candidate holds. They will be in its first entry.
     private var earlyTraces: [(group: GroupID, term: Term, trace: String)] = []
 
-    init(_ shard: any ShardContext) { self.shard = shard }
+    init(_ shard: ShardContext) { self.shard = shard }
 
     /// Marks the group's latest commands as holding a traced message. Does nothing unless this node leads the
     /// group, or is about to.
-    package func trace(_ trace: String, in group: GroupID) {
-        guard shard.hosts(group) else { return shard.workers.run(for: group) { $0.tracer.trace(trace, in: group) } }
+    func trace(_ trace: String, in group: GroupID) {
         guard let replica = shard.replicas[group] else { return }
         guard let leadership = replica.leadership else {
             earlyTraces = earlyTraces.suffix(Self.tracedLimit - 1) + [(group, replica.raft.term, trace)]

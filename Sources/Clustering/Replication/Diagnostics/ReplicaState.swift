@@ -57,10 +57,7 @@ package struct GroupConfiguration: Hashable, Sendable {
     }
 }
 
-extension Shard {
-    /// The groups that have a replica here, ascending.
-    package var replicaGroups: [GroupID] { groups }
-
+extension ShardContext {
     package func replicaState(of group: GroupID) -> ReplicaState? {
         guard let replica = replicas[group] else { return nil }
         return ReplicaState(

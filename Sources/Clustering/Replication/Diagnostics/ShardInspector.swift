@@ -1,6 +1,6 @@
 package import LogStore
 package import Primitives
-import Raft
+package import Raft
 
 /// Lets the simulator and tests inspect a shard's replicas and force rare operations.
 package struct ShardInspector {
@@ -89,7 +89,7 @@ package struct ShardInspector {
     package func dismiss(_ member: NodeID, from group: GroupID) {
         shard.replicas[group].map(shard.idle.wake)
         guard let replica = shard.replicas[group], replica.isServing || replica.raft.planted(.changesBeforeBarrier),
-            replica.descriptor.member(member) != nil, shard.membership.hasQuorumWithout(member, replica)
+            replica.descriptor.member(member) != nil, shard.memberProgress.hasQuorumWithout(member, replica)
         else { return }
         var next = replica.descriptor
         next.members.removeAll { $0.node == member }
@@ -101,9 +101,38 @@ package struct ShardInspector {
     package func transfer(_ group: GroupID, to member: NodeID?) {
         guard let replica = shard.replicas[group], replica.isLeader else { return }
         guard let member else {
-            replica.raft.abortTransfer()
+            replica.abortTransfer()
             return shard.enqueue(replica)
         }
         shard.step(replica) { _ = $0.transfer(to: member, into: &$1) }
     }
 }
+
+extension Shard {
+    package var inspector: ShardInspector { ShardInspector(self) }
+    package var groupsBeingCopied: [GroupID] { idle.inUse.filter(memberProgress.isCopying).map(\.group) }
+
+    /// How long commits and elections took, on all shards.
+    package var times: ShardTimes {
+        workers.fromAll(\.reports.times).reduce(into: ShardTimes()) { sum, times in
+            sum.commits = sum.commits + times.commits
+            sum.elections = sum.elections + times.elections
+            sum.failovers = sum.failovers + times.failovers
+        }
+    }
+}
+
+#if TEST_HOOKS
+    extension Shard {
+        /// Injects a deliberate Raft bug into every existing replica, for the simulator.
+        package func plant(_ bug: RaftBug) {
+            for group in groups { replicas[group]?.plant(bug) }
+        }
+
+        package func plant(_ bug: ShardBug) {
+            planted.activeBug = bug
+            guard bug == .skipsSurvivorReports else { return }
+            lossRecovery.assumeEmptyLogs()
+        }
+    }
+#endif

@@ -1,3 +1,4 @@
+package import NodeTypes
 package import Primitives
 
 /// Receives the output and events of a ``NodeDriver``. Every call is made on the node's main event loop.
@@ -14,10 +15,8 @@ package protocol NodeDelegate: AnyObject {
 /// An event of the clock, the peer links or the disk.
 package enum NodeEvent: Sendable {
     case tick(Instant)
-    case nodeUp(NodeID)
-    case nodeDown(NodeID)
-    /// See `LivenessVerdict.late`.
-    case nodeLate(NodeID, Bool)
+    /// A verdict on a peer.
+    case liveness(LivenessVerdict)
     /// The peer link to a node is closed, and messages in flight are lost.
     case peerLinkReset(NodeID)
     /// The peer link to a node can take more data again.

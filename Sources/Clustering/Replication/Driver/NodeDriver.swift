@@ -135,9 +135,9 @@ package final class NodeDriver {
     /// Keeps up the witnesses for the next start: the machine's memory, and the counts that the peers store.
     private func reviewWitnesses() {
         if !shard.counts.isCurrent, shard.trust.state == .trusted, shard.readiness.hasCaughtUp { remember() }
-        guard let counts = shard.counts.review(now: shell.now) else { return }
+        guard let counts = shard.at(shell.now).counts.review() else { return }
         shell.save(counts) { [self] isDurable in
-            shard.counts.saveEnded(counts, isDurable: isDurable, now: shell.now)
+            shard.at(shell.now).counts.saveEnded(counts, isDurable: isDurable)
             setNeedsFlush()
         }
     }
@@ -179,7 +179,7 @@ package final class NodeDriver {
     }
 
     package func handle(_ report: WorkerReport) {
-        let effects = shard.workers.handle(report, frame: shell.lastFrame, now: shell.now)
+        let effects = shard.at(shell.now).workers.handle(report, frame: shell.lastFrame)
         peers.send(effects.output)
         // Check for congested peer links now, so that the worker hears of them before it gets credit to send more.
         if !effects.output.payloads.isEmpty { peers.noteBackedUpLinks() }
@@ -206,12 +206,12 @@ package final class NodeDriver {
     }
 
     package func relocated(_ relocations: [Relocation]) {
-        shard.lifecycle.relocated(relocations, now: shell.now)
+        shard.at(shell.now).lifecycle.relocated(relocations)
         setNeedsFlush()
     }
 
     package func foundDamage(_ report: ScrubReport) {
-        shard.repair.scrubbed(report, now: shell.now)
+        shard.at(shell.now).repair.scrubbed(report)
         setNeedsFlush()
     }
 
@@ -222,7 +222,7 @@ package final class NodeDriver {
 
     /// During a disk alarm, the shards and the node log free as much disk space as they can.
     package func setDiskAlarm(_ isRaised: Bool) {
-        shard.logBudget.setDiskAlarm(isRaised, now: shell.now)
+        shard.setDiskAlarm(isRaised, now: shell.now)
         shell.setDiskAlarm(isRaised)
         setNeedsFlush()
     }

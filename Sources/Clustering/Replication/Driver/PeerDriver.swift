@@ -1,3 +1,4 @@
+package import NodeTypes
 package import PeerLink
 package import Primitives
 import Topology
@@ -37,7 +38,7 @@ package final class PeerDriver: PeerLinksDelegate {
         if let decision = formation?.decision { act(on: decision) }
         receiveHeartbeats()
         admitUnlistedPeers()
-        shard.verifier.noteVoters(isListening: { links?.isListening($0) ?? false }, now: shell.now)
+        if shard.verifier.awaitsVoters { shard.at(shell.now).verifier.noteVoters { links?.isListening($0) ?? false } }
     }
 
     // MARK: Formation
@@ -136,15 +137,14 @@ package final class PeerDriver: PeerLinksDelegate {
     }
 
     /// Adjusts the peer links after a change of the cluster's members or of their addresses.
-    private func updatePeerLinks() {
-        shard.peers.haveChanged = false
+    private func updatePeerLinks(keeping kept: [NodeID]) {
         let level = shard.topology.featureLevel
         guard level <= shard.configuration.featureLevel else { return shell.end(.newerMetadata) }
         // Disconnect peers that restarted with an older release while the cluster raised its feature level.
         for peer in shard.peerNodes {
             if let features = links?.features(of: peer), FeatureLevel(bits: features) < level { reset(peer, .closed) }
         }
-        shell.updatePeers(keeping: admission.takeKeptPeers())
+        shell.updatePeers(keeping: kept)
     }
 
     // MARK: Sending
@@ -152,7 +152,7 @@ package final class PeerDriver: PeerLinksDelegate {
     func send(_ output: ShardOutput) { for (peer, payload) in output.payloads { links?.send(payload, to: peer) } }
 
     func flush() {
-        if shard.peers.haveChanged { updatePeerLinks() }
+        if let kept = shard.takeKeptPeers() { updatePeerLinks(keeping: kept) }
         links?.flush()
     }
 
@@ -223,23 +223,18 @@ package final class PeerDriver: PeerLinksDelegate {
         for verdict in verdicts {
             let now = shell.now
             switch verdict {
-            case .up(let peer, let incarnation):
-                shard.journal.note(.nodeUp(peer, incarnation), at: now)
-                shard.nodeUp(peer, incarnation, now: now)
-                node.delegate?.observe(.nodeUp(peer))
+            case .up(let peer, let incarnation): shard.reports.journal.note(.nodeUp(peer, incarnation), at: now)
             case .suspected(let peer, let reason):
-                shard.journal.note(.nodeSuspected(peer, reason), at: now)
+                shard.reports.journal.note(.nodeSuspected(peer, reason), at: now)
                 let silence = links?.silence(of: peer) ?? .zero
                 shard.reports.elections.note(.suspected(peer, reason, silence: silence), of: nil, at: now)
-                shard.nodeSuspected(peer, hasEnded: reason.indicatesExit, now: now)
-                node.delegate?.observe(.nodeDown(peer))
             case .late(let peer, let isLate):
-                shard.lateLeaders.set(peer, isLate: isLate, silence: links?.silence(of: peer) ?? .zero, now: now)
-                node.delegate?.observe(.nodeLate(peer, isLate))
-            case .stalled(let time):
-                shard.journal.note(.stoodStill(time), at: now)
-                shard.nodeStalled(for: time, now: now)
+                shard.setLate(peer, isLate, silence: links?.silence(of: peer) ?? .zero, now: now)
+            case .stalled(let time): shard.reports.journal.note(.stoodStill(time), at: now)
             }
+            shard.livenessChanged(verdict, now: now)
+            if case .stalled = verdict { continue }
+            node.delegate?.observe(.liveness(verdict))
         }
         node.setNeedsFlush()
     }
@@ -254,11 +249,11 @@ package final class PeerDriver: PeerLinksDelegate {
             if let linkedIdentity, linkedIdentity.incarnation == heartbeat.incarnation {
                 shard.startHistories.recordPosition(linkedIdentity, frame: heartbeat.frame)
             }
-            shard.clock.receive(heartbeat.wall, sequence: heartbeat.sequence, from: peer, now: shell.now)
-            shard.leaders.receive(digest: heartbeat.digest, from: peer, now: shell.now)
+            shard.receive(clock: heartbeat.wall, sequence: heartbeat.sequence, from: peer, now: shell.now)
+            shard.at(shell.now).leaders.receive(digest: heartbeat.digest, from: peer)
             let timeout = heartbeat.failureTimeout
             guard shard.peers[peer]?.failureTimeout != timeout else { continue }
-            shard.peers[peer]?.failureTimeout = timeout
+            shard.peers.setFailureTimeout(timeout, of: peer)
             shell.note(.failureTimeout(peer, timeout))
         }
     }

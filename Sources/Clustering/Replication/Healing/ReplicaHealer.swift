@@ -2,18 +2,6 @@ import NodeTypes
 package import Primitives
 import Topology
 
-protocol ReplicaHealerHost: ShardContext {
-    var states: NodeStates { get }
-    var clusterMembers: [NodeID] { get }
-    var balancer: LeadershipBalancer { get }
-    var clock: EntryClock { get }
-    var planted: BugSwitch<ShardBug> { get }
-
-    func reaches(_ other: NodeID) -> Bool
-    func registeredDirectory(of node: NodeID) -> StoreID?
-    func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
-}
-
 /// On the metadata leader, moves replicas off nodes that have been unreachable for too long.
 ///
 /// The healer only changes the queues' member lists in the metadata, as an operator would. Each queue's leader then
@@ -44,7 +32,9 @@ package final class ReplicaHealer {
     /// A move no longer counts towards the concurrency after this time, because its new node's disk may be full.
     private static let moveTimeout = Interval.seconds(1_800)
 
-    private unowned let shard: any ReplicaHealerHost
+    private unowned let shard: ShardContext
+    private let clock: EntryClock
+    private let proposer: MetadataProposer
     private var absences = AbsenceClock()
     private var pass: Pass?
     private var nextPass = Instant.zero
@@ -54,8 +44,8 @@ package final class ReplicaHealer {
     package var alarmedNodes: [NodeID] = []
     private(set) var nextDeadline: Instant
 
-    init(_ shard: any ReplicaHealerHost) {
-        self.shard = shard
+    init(_ shard: ShardContext, clock: EntryClock, proposer: MetadataProposer) {
+        (self.shard, self.clock, self.proposer) = (shard, clock, proposer)
         nextDeadline = shard.configuration.healing.after == nil ? .distantFuture : shard.now
     }
 
@@ -137,7 +127,7 @@ package final class ReplicaHealer {
         guard let metadata = shard.replicas[.topology] else { return }
         let nodes = EligibleNodes(
             shard.topology.nodes.map(\.id), isUp: canHoldReplicas, alarmed: alarmedNodes, in: shard.topology,
-            at: shard.clock.time(of: metadata, now: shard.now))
+            at: clock.time(of: metadata, now: shard.now))
         var planner = HealingPlanner(shard.topology, lost: pass.lost, among: nodes)
         for _ in 0..<Self.stepLimit {
             guard moves.count < shard.configuration.healing.concurrency, let group = pass.affectedGroups.popFirst()
@@ -169,7 +159,7 @@ package final class ReplicaHealer {
         let revision = queue.membershipRevision
         moves[queue.group] = Move(replacedRevision: revision, began: shard.now)
         let change = TopologyCommand.setQueueMembers(queue.id, members, preferredLeader: leader)
-        _ = shard.propose(.ifUnchanged(.queueMembers(queue.id, revision: revision), change), now: shard.now)
+        proposer.propose(.ifUnchanged(.queueMembers(queue.id, revision: revision), change))
     }
 
     /// Returns the wrong member list that a planted bug chooses; nil if none is active.

@@ -3,25 +3,12 @@ package import Primitives
 import Raft
 import Topology
 
-protocol CountExchangeHost: ShardContext {
-    var directoryID: StoreID { get }
-    var incarnation: Incarnation { get }
-    var isMetadataCurrent: Bool { get }
-    var startHistories: StartHistoryExchange { get }
-    var rollbacks: RollbackDetector { get }
-    var verifier: DirectoryVerifier { get }
-    var balancer: LeadershipBalancer { get }
-    var planted: BugSwitch<ShardBug> { get }
-
-    func reaches(_ other: NodeID) -> Bool
-}
-
 /// Counts the seconds in which this node works, and stores the peers' counts, so that nodes can witness each other
 /// after a reboot; see <doc:Witnesses>. It runs on the main shard.
 package final class CountExchange {
     private static let interval = Interval.seconds(1)
 
-    private unowned let shard: any CountExchangeHost
+    private unowned let shard: Shard
     /// The counts in memory, which are ahead of the disk's until the next save. Nil until the driver starts.
     private var counts: StoredCounts?
     /// The counts that the start found. They do not change while the node waits; nil if they say nothing.
@@ -48,7 +35,7 @@ package final class CountExchange {
     /// Whether `review` should run before the next regular tick, because some node's start waits for it.
     private(set) var needsReview = false
 
-    init(_ shard: any CountExchangeHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     func start(_ directory: DirectoryInfo) {
         counts = directory.counts ?? StoredCounts(directoryID: shard.directoryID)
@@ -136,7 +123,7 @@ package final class CountExchange {
                 flags: flags, count: isCurrent || isWitness ? own : 0,
                 stored: count(of: peer, in: storedPeers), majority: sufficientNodes(without: peer))
             guard sent.updateValue(report, forKey: peer) != report else { continue }
-            shard.peers.outboxes[peer]?.outbox.append(.counts, group: .topology) { report.encode(into: &$0) }
+            shard.peers.send(.counts, group: .topology, to: peer) { report.encode(into: &$0) }
         }
     }
 
@@ -155,13 +142,13 @@ package final class CountExchange {
     /// Advances the count if it is due, and sends the reports that have changed.
     ///
     /// - Returns: the counts to write to the disk, after which `saveEnded` must be called.
-    func review(now: Instant) -> StoredCounts? {
-        (shard.now, needsReview) = (now, false)
+    func review() -> StoredCounts? {
+        needsReview = false
         if !hasExchanged && shard.isMetadataCurrent { hasExchanged = !isEnabled || isCurrent && canWitnessEachOther }
         guard isEnabled, !hasStopped else { return nil }
         sendReports()
         if shard.trust.state == .trusted { advanceIfDue() }
-        guard let counts, counts.own > 0, counts != saved, !isSaving, retryAt ?? now <= now,
+        guard let counts, counts.own > 0, counts != saved, !isSaving, retryAt ?? shard.now <= shard.now,
             saved != nil || shard.trust.state == .trusted || counts.peers != storedPeers
         else { return nil }
         return nextSave()
@@ -215,8 +202,7 @@ package final class CountExchange {
         return counts
     }
 
-    func saveEnded(_ submitted: StoredCounts, isDurable: Bool, now: Instant) {
-        shard.now = now
+    func saveEnded(_ submitted: StoredCounts, isDurable: Bool) {
         if isDurable {
             saved = submitted
             shard.startHistories.hasStaleCount = false
@@ -224,7 +210,7 @@ package final class CountExchange {
             skipWindow()
             shard.startHistories.hasStaleCount = true
         }
-        (storedPeers, isSaving, retryAt) = (submitted.peers, false, isDurable ? nil : now + Self.interval)
+        (storedPeers, isSaving, retryAt) = (submitted.peers, false, isDurable ? nil : shard.now + Self.interval)
         needsReview = !hasExchanged
         if !hasStopped { sendReports() }
     }

@@ -2,18 +2,6 @@ package import Primitives
 import Raft
 import Topology
 
-protocol DirectoryRegistryHost: ShardContext {
-    var directoryID: StoreID { get }
-    var initialMembers: [GroupDescriptor.Member] { get }
-    var membership: MembershipReconciler { get }
-    var lossRecovery: LossRecovery { get }
-
-    func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool
-    func registeredDirectory(of node: NodeID) -> StoreID?
-    func retransmit(_ replica: Replica, to node: NodeID)
-    func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
-}
-
 /// Keeps the metadata's record of each node's data directory up to date when directories are lost, replaced or return.
 package final class DirectoryRegistry {
     private static let reviewInterval = Interval.seconds(1)
@@ -23,11 +11,11 @@ package final class DirectoryRegistry {
     /// The maximum number of queues in one command that reports which queues have stopped using a node's former disk.
     private static let batchLimit = 4_096
 
-    private unowned let shard: any DirectoryRegistryHost
+    private unowned let shard: Shard
     /// When to next check which queues have stopped using a node's former disk; never if no disk was replaced.
     private var nextReview = Instant.distantFuture
 
-    init(_ shard: any DirectoryRegistryHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     var nextDeadline: Instant { nextReview }
 
@@ -77,7 +65,7 @@ package final class DirectoryRegistry {
         if isRetiredDirectory && !state.standing.isRetiredDirectory {
             shard.output.events.append(.foreignStore(node: peer, directoryID: directoryID))
         }
-        shard.peers[peer]?.standing.apply(isRetiredDirectory ? .directoryRetired : .directoryAllowed)
+        shard.peers.record(isRetiredDirectory ? .directoryRetired : .directoryAllowed, about: peer)
     }
 
     // MARK: Replacing directories
@@ -90,7 +78,7 @@ package final class DirectoryRegistry {
             shard.topology.owner(of: directoryID) ?? peer == peer,
             !shard.initialMembers.contains(where: { $0.directoryID == directoryID && $0.node != peer })
         else { return }
-        _ = shard.propose(.replaceStore(peer, known, by: directoryID), now: shard.now)
+        shard.metadataProposer.propose(.replaceStore(peer, known, by: directoryID))
     }
 
     /// Checks the data directories of all nodes, and reports those that are permanently lost.
@@ -113,7 +101,7 @@ package final class DirectoryRegistry {
         if nextReview == .distantFuture { nextReview = shard.now + Self.reviewInterval }
         // For a while, ignore which data directory the peer's connection announced. The peer may have switched disks
         // again since it connected, or the connection may belong to a dead process.
-        shard.peers[peer]?.apply(.directoryReplaced(distrustedFor: Self.distrustPeriod), now: shard.now)
+        shard.peers.apply(.directoryReplaced(distrustedFor: Self.distrustPeriod), to: peer, now: shard.now)
         checkDirectory(of: peer)
     }
 
@@ -147,7 +135,7 @@ package final class DirectoryRegistry {
             let releasedQueues = queues.filter { hasReleasedDirectory(directoryID, GroupID($0)) }.sorted()
             for start in stride(from: 0, to: releasedQueues.count, by: Self.batchLimit) {
                 let batch = Array(releasedQueues[start..<min(start + Self.batchLimit, releasedQueues.count)])
-                _ = shard.propose(.storeLeft(directoryID, queues: batch), now: shard.now)
+                shard.metadataProposer.propose(.storeLeft(directoryID, queues: batch))
             }
         }
         if let metadata = shard.replicas[.topology] { shard.membership.reconcileIfNeeded(metadata) }

@@ -3,17 +3,6 @@ package import Primitives
 import Raft
 import Topology
 
-protocol DirectoryVerifierHost: ShardContext {
-    var lossRecovery: LossRecovery { get }
-    var campaigns: CampaignScheduler { get }
-    var counts: CountExchange { get }
-    var startHistories: StartHistoryExchange { get }
-    var planted: BugSwitch<ShardBug> { get }
-
-    func reaches(_ other: NodeID) -> Bool
-    func registeredDirectory(of node: NodeID) -> StoreID?
-}
-
 /// Collects the evidence that a restarted node needs before it replicates, and reports it to ``DirectoryTrust``; see
 /// <doc:Witnesses>.
 ///
@@ -25,7 +14,7 @@ package final class DirectoryVerifier {
     private static let connectWait = Interval.milliseconds(700)
     private static let silentVoterDelay = Interval.seconds(5)
 
-    private unowned let shard: any DirectoryVerifierHost
+    private unowned let shard: Shard
     /// Whether the start found the files to be a copy.
     private var isCopy = false
     /// Whether the directory was ever `outdated` in this process.
@@ -47,7 +36,7 @@ package final class DirectoryVerifier {
     private var timerRuns = 0
     private(set) var nextDeadline = Instant.distantFuture
 
-    init(_ shard: any DirectoryVerifierHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     private var isPending: Bool { shard.trust.awaitsVerification }
 
@@ -123,9 +112,9 @@ package final class DirectoryVerifier {
         logEnds.noteRepairRequest(for: index, of: group, from: peer, now: shard.now)
     }
 
-    func noteVoters(isListening: (NodeID) -> Bool, now: Instant) {
-        guard shard.trust.state == .listening || shard.trust.state == .unwitnessed else { return }
-        shard.now = now
+    var awaitsVoters: Bool { shard.trust.state == .listening || shard.trust.state == .unwitnessed }
+
+    func noteVoters(isListening: (NodeID) -> Bool) {
         listeningVoters = voters.filter(isListening)
         review()
     }
@@ -245,8 +234,7 @@ package final class DirectoryVerifier {
     }
 
     /// Ends the wait on an operator's word that the disk was not restored. The shard has to be flushed afterwards.
-    package func vouch(now: Instant) -> VouchRequest.Answer {
-        shard.now = now
+    package func vouch() -> VouchRequest.Answer {
         guard !shard.trust.isRollbackProved, !wasOutdated || wait == nil else { return .rollbackProved }
         guard !shard.trust.awaitsEpoch else { return .recovering }
         guard wait != nil else { return .notWaiting }

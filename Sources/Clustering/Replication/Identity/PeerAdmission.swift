@@ -2,19 +2,6 @@ package import PeerLink
 package import Primitives
 package import Topology
 
-protocol PeerAdmissionHost: ShardContext {
-    var topologyLeader: NodeID? { get }
-    var admissionBlockingReason: String? { get }
-    var rollbacks: RollbackDetector { get }
-    var directories: DirectoryRegistry { get }
-    var startHistories: StartHistoryExchange { get }
-    var planted: BugSwitch<ShardBug> { get }
-
-    func isMetadataMember(_ peer: NodeID) -> Bool
-    func registeredDirectory(of node: NodeID) -> StoreID?
-    func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
-}
-
 /// Decides which processes may connect to this node, and what this node does when it is refused itself.
 package final class PeerAdmission {
     /// An action that the node's process must perform.
@@ -37,7 +24,7 @@ package final class PeerAdmission {
 
     private static let joinInterval = Interval.seconds(2)
 
-    private unowned let shard: any PeerAdmissionHost
+    private unowned let shard: Shard
     private var nextJoinTimes: [NodeID: Instant] = [:]
     private var wasRefusedAsOlderCopy = false
 
@@ -108,15 +95,6 @@ package final class PeerAdmission {
         shard.peerNodes.filter { shard.isLinked($0) && shard.registeredDirectory(of: $0) == nil }
     }
 
-    /// Returns the peers that were not removed since the last call. Connections to all others must be closed, even to
-    /// a node that is a peer again: the shard regards it as down until it is told of a new connection.
-    package func takeKeptPeers() -> [NodeID] {
-        let removed = shard.peers.removed
-        guard !removed.isEmpty else { return shard.peerNodes }
-        shard.peers.removed = []
-        return shard.peerNodes.filter { !removed.contains($0) }
-    }
-
     /// Proposes to add a node to the metadata. Returns nil without a metadata leader, or if the node has just asked.
     package func join(_ peer: PeerIdentity, host: String, address: String, now: Instant) -> Join? {
         guard shard.topologyLeader != nil, nextJoinTimes[peer.node] ?? .zero <= now else { return nil }
@@ -143,8 +121,8 @@ package final class PeerAdmission {
         case .notAdmitted:
             return isMember ? .logError("a peer refused this node: \(refusal.text)") : .exit(reason: refusal.text)
         case .older where !wasRefusedAsOlderCopy:
-            (shard.now, wasRefusedAsOlderCopy) = (now, true)
-            shard.trustEnforcer.report(.refusedByPeer)
+            wasRefusedAsOlderCopy = true
+            shard.at(now).trustEnforcer.report(.refusedByPeer)
             return .logError("this node will not vote until this is resolved: \(refusal.text)")
         default: return nil
         }

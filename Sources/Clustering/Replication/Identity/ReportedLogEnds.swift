@@ -15,7 +15,7 @@ struct ReportedLogEnds {
 
     func contains(_ peer: NodeID) -> Bool { reports[peer] != nil }
 
-    mutating func add(_ ends: [GroupID: LogEnd], from peer: NodeID, in shard: any ShardContext) {
+    mutating func add(_ ends: [GroupID: LogEnd], from peer: NodeID, in shard: ShardContext) {
         guard reports[peer] == nil else { return }
         let relevantEnds = ends.filter { $0.value.mayLead && shard.hosts($0.key) }
         reports[peer] = (shard.peers[peer]?.directoryID, shard.epoch.range, relevantEnds)
@@ -39,7 +39,7 @@ struct ReportedLogEnds {
 
     /// Whether a peer has reported a log that is ahead of `end`. A report no longer counts after a forced recovery, or
     /// once its directory has been replaced, because no candidate could catch up with it then.
-    func isAhead(_ peer: NodeID, of end: LogEnd, _ group: GroupID, in shard: any ShardContext) -> Bool {
+    func isAhead(_ peer: NodeID, of end: LogEnd, _ group: GroupID, in shard: ShardContext) -> Bool {
         guard let report = reports[peer], let reported = report.ends[group], reported > end,
             report.epoch == shard.epoch.range, let directoryID = report.directoryID
         else { return false }

@@ -3,15 +3,6 @@ package import Primitives
 import Raft
 import Topology
 
-protocol RollbackDetectorHost: ShardContext {
-    var isMetadataCurrent: Bool { get }
-    var membership: MembershipReconciler { get }
-
-    func reachableVoters(of replica: Replica) -> [NodeID]
-    func reaches(_ other: NodeID) -> Bool
-    func distrust(_ node: NodeID)
-}
-
 /// The result of checking a connecting node's data directory for a rollback.
 package enum RollbackVerdict: Hashable, Sendable {
     case welcome
@@ -30,12 +21,12 @@ package enum RollbackVerdict: Hashable, Sendable {
 
 /// Detects data directories that were rolled back, by remembering how far each node's log was durable.
 package final class RollbackDetector {
-    private unowned let shard: any RollbackDetectorHost
+    private unowned let shard: Shard
     private var highWaterMarks = DirectoryHighWaterMarks()
     /// Peers whose data looked rolled back in the handshake. They may connect only to compare lists of past starts.
     private var suspectedProcesses: Set<PeerIdentity> = []
 
-    init(_ shard: any RollbackDetectorHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     // MARK: Log positions
 
@@ -107,7 +98,7 @@ package final class RollbackDetector {
         guard let peer = shard.peers[process.node], peer.isLinked, !peer.standing.isDistrusted,
             peer.process == process.incarnation
         else { return }
-        shard.peers[process.node]?.standing.apply(.rolledBack)
+        shard.peers.record(.rolledBack, about: process.node)
         shard.output.events.append(.wentBack(node: process.node, directoryID: process.directoryID))
     }
 
@@ -152,7 +143,7 @@ package final class RollbackDetector {
         guard let leader = replica.knownLeader, leader != peer, shard.reaches(leader) else { return false }
         let others = shard.reachableVoters(of: replica).filter { voter in
             voter != peer && shard.peers.hasAdmitted(voter)
-                && (!replica.isLeader || shard.membership.hasCaughtUp(voter, replica))
+                && (!replica.isLeader || shard.memberProgress.hasCaughtUp(voter, replica))
         }
         return others.count + (replica.isVoter && replica.raft.mayVoteNow ? 1 : 0) >= replica.quorum
     }

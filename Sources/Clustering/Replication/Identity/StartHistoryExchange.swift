@@ -4,26 +4,6 @@ import Primitives
 import Raft
 import Topology
 
-protocol StartHistoryExchangeHost: ShardContext {
-    var identity: PeerIdentity { get }
-    var incarnation: Incarnation { get }
-    var directoryID: StoreID { get }
-    var initialMembers: [GroupDescriptor.Member] { get }
-    var random: SeededRandom { get set }
-    var planted: BugSwitch<ShardBug> { get }
-    var rollbacks: RollbackDetector { get }
-    var verifier: DirectoryVerifier { get }
-    var counts: CountExchange { get }
-    var epochs: EpochStarter { get }
-    var mainState: MainShardState { get }
-    var balancer: LeadershipBalancer { get }
-
-    func registeredDirectory(of node: NodeID) -> StoreID?
-    func peerLinkDown(_ node: NodeID, now: Instant)
-    func distrust(_ node: NodeID)
-    func writeReplicaMetadata(_ replica: Replica)
-}
-
 /// Exchanges with every peer the list of recent node starts on each data directory. The lists conflict if logs diverged
 /// after a backup was restored, and the two nodes then do not replicate to each other; see the page "Lost disks".
 ///
@@ -34,7 +14,7 @@ package final class StartHistoryExchange {
     /// The minimum interval for saving how far each node has synced its log. Saving happens only along with entries.
     private static let recordInterval = Interval.milliseconds(100)
 
-    private unowned let shard: any StartHistoryExchangeHost
+    private unowned let shard: Shard
     /// The list of past node starts: all runs that may have taken part in replication, and this node's own newer runs.
     private(set) var known = StartHistories()
     /// The lists of past node starts from peers, if they include a start that no Raft entry has followed yet. They are
@@ -42,6 +22,8 @@ package final class StartHistoryExchange {
     private var pendingPeerHistories: [NodeID: StartHistories] = [:]
     /// In a large cluster, the start histories as last sent to or received from each peer over its current link.
     private var sharedHistories: [NodeID: StartHistories] = [:]
+    /// The durable log position that this node last sent each peer, so that the peer can detect a later rollback.
+    private var reportedFrames: [NodeID: UInt64] = [:]
     /// Where the log ended at startup, which peers check for a rollback; nil if an operator has recovered it.
     package private(set) var positionAtStartup: StartupLogPosition?
     private var hadQueuesAtStart = false
@@ -56,7 +38,7 @@ package final class StartHistoryExchange {
     private var hasNewStarts = false
     private var needs = StartHistoryRequest()
 
-    init(_ shard: any StartHistoryExchangeHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     var nextDeadline: Instant { min(nextMessage, shard.epochs.nextDeadline) }
     private var awaitsEpoch: Bool { shard.trust.awaitsEpoch }
@@ -262,13 +244,13 @@ package final class StartHistoryExchange {
         guard !isSkipped else {
             return shard.verifier.confirm(by: peer)
         }
-        shard.peers[peer]?.standing.apply(.historyRequested)
+        shard.peers.record(.historyRequested, about: peer)
         sharedHistories[peer] = nil
         send(to: peer)
     }
 
     func peerLinkDown(_ peer: NodeID) {
-        shard.peers[peer]?.standing.apply(.disconnected)
+        shard.peers.record(.disconnected, about: peer)
         sharedHistories[peer] = nil
         pendingPeerHistories[peer] = nil
         shard.epochs.peerLinkDown(peer)
@@ -281,7 +263,7 @@ package final class StartHistoryExchange {
     /// rolled back and forgets the vote, the candidate can detect that.
     func send(beforeVoteTo peer: NodeID) {
         guard shard.isMain else { return needs.voters.contains(peer) ? () : needs.voters.append(peer) }
-        guard shard.peers[peer]?.startHistoryCheck == .compatible, shard.peers[peer]?.reportedFrame != ownFrame else {
+        guard shard.peers[peer]?.startHistoryCheck == .compatible, reportedFrames[peer] != ownFrame else {
             return
         }
         send(to: peer)
@@ -305,7 +287,7 @@ package final class StartHistoryExchange {
             return known
         }
         var heard: [StoreID: Incarnation] = [:]
-        for node in shard.balancer.nodesAlsoReached(by: peer) {
+        for node in shard.connectivity.nodesAlsoReached(by: peer) {
             if let other = shard.peers.process(on: node) { heard[other.directoryID] = other.incarnation }
         }
         let update = known.changes(since: base, including: [shard.directoryID, receiver.directoryID], heard: heard)
@@ -328,8 +310,8 @@ package final class StartHistoryExchange {
             message.replacesReceiver = shard.rollbacks.canReplace(peer)
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)
         }
-        shard.peers[peer]?.reportedFrame = ownFrame
-        shard.peers.outboxes[peer]?.outbox.append(.storeHistories, group: .topology, sizeHint: 1_024) {
+        reportedFrames[peer] = ownFrame
+        shard.peers.send(.storeHistories, group: .topology, to: peer, sizeHint: 1_024) {
             message.encode(into: &$0)
         }
     }
@@ -358,7 +340,7 @@ package final class StartHistoryExchange {
         else { return diverge(from: peer, isReplaced: message.replacesReceiver) }
         // A recovered directory is expected to lack writes. It is checked and merged once the next epoch exists.
         guard !awaitsEpoch, !message.awaitsEpoch || message.epoch != epoch else {
-            shard.peers[peer]?.standing.apply(.historyMatched)
+            shard.peers.record(.historyMatched, about: peer)
             return shard.epochs.recordReport(message, from: peer)
         }
         // A peer that has not heard of this directory's recovery yet still compares it with the writes from before.
@@ -371,7 +353,7 @@ package final class StartHistoryExchange {
             return refuseRollback(of: peer)
         }
         guard let merged else { return }
-        shard.peers[peer]?.standing.apply(.historyMatched)
+        shard.peers.record(.historyMatched, about: peer)
         pendingPeerHistories[peer] =
             peerHistories.hasPending && !message.isUnverified ? peerHistories.withPendingStarts : nil
         if shard.peers.isLargeCluster {
@@ -423,7 +405,7 @@ package final class StartHistoryExchange {
     private func diverge(from peer: NodeID, isReplaced: Bool) {
         if shard.peers[peer]?.startHistoryCheck != .diverged {
             shard.peerLinkDown(peer, now: shard.now)
-            shard.peers[peer]?.standing.apply(.historyDiverged)
+            shard.peers.record(.historyDiverged, about: peer)
             shard.output.events.append(.historiesDiverged(from: peer))
             send(to: peer)
         }

@@ -7,7 +7,7 @@ package struct TrustEnforcer {
 
     package func report(_ evidence: DirectoryTrust.Evidence) {
         let old = shard.trust
-        shard.mainState.trust.apply(evidence)
+        shard.recordTrust(evidence)
         guard shard.trust != old else { return }
         trustChanged(from: old)
         if shard.trust.isRollbackProved && !old.isRollbackProved { shard.output.events.append(.rollbackProved) }
@@ -21,11 +21,11 @@ package struct TrustEnforcer {
     /// If the data directory is not trusted to vote, bars the replica from voting until the process exits.
     func restrict(_ replica: Replica) {
         guard !shard.trust.mayVote, !replica.isVolatile else { return }
-        replica.raft.forbidVoting()
+        replica.forbidVoting()
         // A replica with a damaged log normally regains its vote by catching up. After a rollback it must not.
         replica.verification.stopWaiting()
         shard.readiness.voteLost(replica.group)
-        if replica.isLeader { shard.step(replica) { $0.quorumLost(into: &$1) } }
+        if replica.isLeader { shard.stepDown(replica) }
     }
 
     func mayLead(_ replica: Replica) -> Bool {
@@ -49,10 +49,5 @@ package struct TrustEnforcer {
 }
 
 extension Shard {
-    package var trust: DirectoryTrust { mainState.trust }
     package var trustEnforcer: TrustEnforcer { TrustEnforcer(shard: self) }
-    package internal(set) var epoch: ClusterEpoch {
-        get { mainState.epoch }
-        set { mainState.epoch = newValue }
-    }
 }

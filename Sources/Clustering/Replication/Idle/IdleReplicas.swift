@@ -47,7 +47,7 @@ package final class IdleReplicas {
     /// Delivers an event to the replicas in use, and logs it for the others.
     func broadcast(_ event: ReplicaEvent) {
         record(event)
-        for replica in inUse { event.deliver(to: replica, in: shard) }
+        for replica in inUse { shard.deliver(event, to: replica) }
     }
 
     /// Logs an event for the idle replicas only.
@@ -99,7 +99,7 @@ package final class IdleReplicas {
         groupsInUse.insert(replica.group)
         guard !shard.planted(.skipsMissedEvents) else { return }
         for logged in eventLog where logged.number > replica.workFlags.lastEvent {
-            logged.event.deliver(to: replica, in: shard)
+            shard.deliver(logged.event, to: replica)
         }
     }
 

@@ -1,21 +1,6 @@
 package import Primitives
 import Raft
 
-protocol CampaignSchedulerHost: ShardContext {
-    var random: SeededRandom { get set }
-    var reports: Reports { get set }
-    var lossRecovery: LossRecovery { get }
-    var balancer: LeadershipBalancer { get }
-    var planted: BugSwitch<ShardBug> { get }
-    var barriers: DurabilityBarriers { get set }
-
-    func isMajorityUp(_ replica: Replica) -> Bool
-    func reaches(_ other: NodeID) -> Bool
-    func reachableVoters(of replica: Replica) -> [NodeID]
-    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
-    func note(_ event: JournalEvent)
-}
-
 /// Decides when the replicas without a leader ask for votes.
 ///
 /// If more groups lack a leader than may campaign at once, the shard is in a *mass election*. Busy groups and those for
@@ -32,7 +17,7 @@ package final class CampaignScheduler {
     /// The longest time for which an idle group waits for another node to win its election.
     private static let standbyLimit = Interval.seconds(15)
 
-    private unowned let shard: any CampaignSchedulerHost
+    private unowned let shard: Shard
     private let limit: Int
     private var idleLimit: IdleElectionLimit
     private var deadlines = DeadlineQueue<GroupID>()
@@ -48,7 +33,7 @@ package final class CampaignScheduler {
     /// When a group last found a leader.
     private var lastLeaderless = Instant.zero
 
-    init(_ shard: any CampaignSchedulerHost) {
+    init(_ shard: Shard) {
         self.shard = shard
         limit = shard.configuration.shardCampaignLimit
         idleLimit = IdleElectionLimit(maximum: max(limit / 4, 1))
@@ -73,6 +58,10 @@ package final class CampaignScheduler {
             campaignAfter: shard.configuration.startDelay + (shard.configuration.campaignStagger + loadDelay) * rank
                 + jitter()
         )
+    }
+
+    func seekLeader(_ replica: Replica) {
+        if replica.knownLeader == nil && replica.election.campaignAt == nil { scheduleFirst(replica) }
     }
 
     /// Schedules a campaign after the leader is lost. Followers take turns, in the order that the old leader assigned.

@@ -29,3 +29,11 @@ package struct DigestMismatch: Sendable {
         return true
     }
 }
+
+/// Hashes of the shared groups that this node leads and that a peer leads. Heartbeats use them to find stale leaders.
+struct LeadershipDigests: Sendable {
+    /// The XOR of the hashes of the groups that this node leads and the peer follows.
+    var led: UInt64 = 0
+    /// The XOR of the hashes of the groups that this node believes the peer to lead.
+    var believed: UInt64 = 0
+}

@@ -1,3 +1,4 @@
+import NodeTypes
 import PeerLink
 package import Primitives
 import Topology
@@ -19,42 +20,49 @@ package final class LateLeaders {
     private static let burstLimit = 5
     private static let period = Interval.seconds(15)
 
-    private unowned let shard: Shard
+    private unowned let shard: ShardContext
     private var lateSince: [NodeID: Instant] = [:]
     /// This node's requests within `period`, oldest first.
     private var sent: [Request] = []
     /// Requests for a leader that was not late here yet.
     private var early: [Request] = []
 
-    init(_ shard: Shard) { self.shard = shard }
+    init(_ shard: ShardContext) { self.shard = shard }
 
-    func set(_ peer: NodeID, isLate: Bool, silence: Interval, now: Instant) {
-        shard.now = now
+    var isAnyLate: Bool { !lateSince.isEmpty }
+
+    /// Returns the groups in which other nodes have already asked to give up this leader.
+    func set(_ peer: NodeID, isLate: Bool, silence: Interval) -> [GroupID] {
+        let now = shard.now
         lateSince[peer] = isLate ? now : nil
-        guard isLate else { return }
+        guard isLate else { return [] }
         shard.reports.elections.note(.suspected(peer, .silence(silence), silence: silence), of: nil, at: now)
+        defer { early.removeAll { $0.leader == peer } }
         // Only a request from this silence counts.
-        for request in early where request.leader == peer && now - request.at <= silence { giveUp(request) }
-        early.removeAll { $0.leader == peer }
+        return early.filter { $0.leader == peer && now - $0.at <= silence }.map(\.group)
     }
 
-    package func clientWaits(for group: GroupID, now: Instant) {
-        guard !lateSince.isEmpty, let leader = shard.leader(of: group).node, let since = lateSince[leader],
-            shard.isUp(leader), shard.topology.isEnabled(.fastElections),
+    /// Returns the members of a queue whose leader is late, if they could elect another.
+    func members(replacing leader: NodeID, in group: GroupID) -> [NodeID]? {
+        guard lateSince[leader] != nil, shard.isUp(leader), shard.topology.isEnabled(.fastElections),
             let members = shard.topology.queue(group: group)?.members, members.count >= 3
-        else { return }
-        shard.now = now
+        else { return nil }
+        return members
+    }
+
+    /// Asks the members for an election, and returns whether the limits have allowed that.
+    func ask(_ members: [NodeID], toReplace leader: NodeID, in group: GroupID) -> Bool {
+        let (now, since) = (shard.now, lateSince[leader] ?? .zero)
         sent.removeAll { now - $0.at >= Self.period }
         let earlier = sent.filter { $0.group == group }
         guard earlier.count < Self.burstLimit, !earlier.contains(where: { $0.leader == leader && $0.at >= since }),
             sent.count < Self.queueLimit * Self.burstLimit, sent.count(where: { $0.at >= since }) < Self.queueLimit
-        else { return }
-        let request = Request(group: group, leader: leader, at: now)
-        sent.append(request)
+        else { return false }
+        sent.append(Request(group: group, leader: leader, at: now))
         for member in members where member != leader && shard.isLinked(member) {
-            shard.peers.outboxes[member]?.outbox.append(.electionRequest, group: group) { $0.write(leader.rawValue) }
+            shard.peers.send(.electionRequest, group: group, to: member) { $0.write(leader.rawValue) }
         }
-        giveUp(request)
+        return true
     }
 
     package static func decode(_ content: Bytes) throws(DecodingFailure) -> NodeID {
@@ -64,19 +72,12 @@ package final class LateLeaders {
         }
     }
 
-    func receive(electionRequest content: Bytes, group: GroupID) throws(DecodingFailure) {
+    /// Returns the leader to give up; nil if it is not late here yet.
+    func receive(electionRequest content: Bytes, group: GroupID) throws(DecodingFailure) -> NodeID? {
         let leader = try Self.decode(content)
-        let request = Request(group: group, leader: leader, at: shard.now)
-        guard lateSince[leader] == nil else { return giveUp(request) }
+        guard lateSince[leader] == nil else { return leader }
         if early.count == Self.queueLimit * Self.burstLimit { early.removeFirst() }
-        early.append(request)
-    }
-
-    private func giveUp(_ request: Request) {
-        shard.workers.run(for: request.group) { [group = request.group, leader = request.leader] shard in
-            guard let replica = shard.replicas[group], replica.knownLeader == leader else { return }
-            shard.leaderSuspected(replica)
-            shard.campaigns.expedite(group)
-        }
+        early.append(Request(group: group, leader: leader, at: shard.now))
+        return nil
     }
 }

@@ -2,16 +2,6 @@ package import Primitives
 import Raft
 import Topology
 
-protocol LeaderDirectoryHost: ShardContext {
-    var balancer: LeadershipBalancer { get }
-    var campaigns: CampaignScheduler { get }
-    var planted: BugSwitch<ShardBug> { get }
-
-    func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool
-    func retransmit(_ replica: Replica, to node: NodeID)
-    func leaderSuspected(_ replica: Replica)
-}
-
 /// Keeps the nodes' knowledge of who leads each group in agreement.
 ///
 /// Each heartbeat carries a *digest*: a hash of the groups that the sender leads and the receiver follows. A mismatch
@@ -21,13 +11,15 @@ package final class LeaderDirectory {
     /// How long the digests may differ, as they do during an election, before the nodes compare their groups.
     private static let mismatchTimeout = Interval.milliseconds(250)
 
-    private unowned let shard: any LeaderDirectoryHost
+    private unowned let shard: Shard
     private var announcedLeaders: [GroupID: (node: NodeID, term: Term)] = [:]
+    private var digests = NodeMap<LeadershipDigests>()
+    private var mismatches = NodeMap<DigestMismatch>()
     private var haveDigestsChanged = true
     /// By peer and worker shard, the hashes of the groups that this node leads and of those that the peer leads.
     private var workerDigests: [NodeID: [Int: LeadershipDigests]] = [:]
 
-    init(_ shard: any LeaderDirectoryHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     // MARK: Announcements
 
@@ -100,7 +92,7 @@ package final class LeaderDirectory {
     /// Returns the hash of the groups that this node leads and the peer follows, to be sent in heartbeats.
     package func digest(for peer: NodeID) -> UInt64 { nodeDigests(for: peer).led }
 
-    func ownDigests(for peer: NodeID) -> LeadershipDigests { shard.peers[peer]?.digests ?? LeadershipDigests() }
+    func ownDigests(for peer: NodeID) -> LeadershipDigests { digests[peer] ?? LeadershipDigests() }
 
     func setDigests(_ digests: LeadershipDigests, of worker: Int, for peer: NodeID) {
         workerDigests[peer, default: [:]][worker] = digests
@@ -115,8 +107,7 @@ package final class LeaderDirectory {
 
     /// Checks the hash in a peer's heartbeat against the groups that this node believes the peer to lead. If the
     /// mismatch lasts, the two nodes compare the groups one by one.
-    package func receive(digest: UInt64, from node: NodeID, now: Instant) {
-        shard.now = now
+    package func receive(digest: UInt64, from node: NodeID) {
         guard let peer = shard.peers[node], !peer.standing.isRetiredDirectory else { return }
         // Comparing leaders group by group visits every replica on both nodes, so wait longer when there are many.
         let size = UInt64(1 + (shard.replicas.count + shard.workers.leaders.replicaCount) / 5_000)
@@ -124,7 +115,7 @@ package final class LeaderDirectory {
         let idleFactor: UInt64 = peer.isLinked && shard.campaigns.isRecoveringIdleGroups ? 10 : 1
         let timeout = Self.mismatchTimeout * max(size * idleFactor, peer.isLinked ? 1 : 8)
         let difference = digest ^ nodeDigests(for: node).believed
-        if shard.peers[node]?.mismatch.lasts(difference, timeout: timeout, now: now) ?? false {
+        if mismatches[node]?.lasts(difference, timeout: timeout, now: shard.now) ?? false {
             compareGroups(with: node)
         }
     }
@@ -154,23 +145,29 @@ package final class LeaderDirectory {
         let value = Self.digest(replica.group, term)
         haveDigestsChanged = true
         if leader == shard.node {
-            for peer in replica.peers { shard.peers[peer]?.digests.led ^= value }
+            for peer in replica.peers { digests[peer]?.led ^= value }
         } else {
-            shard.peers[leader]?.digests.believed ^= value
+            digests[leader]?.believed ^= value
         }
     }
 
     /// Adds a group to the hash of the groups that this node leads and `peer` follows, or removes it if present.
     func toggleFollower(_ replica: Replica, _ peer: NodeID) {
         haveDigestsChanged = true
-        shard.peers[peer]?.digests.led ^= Self.digest(replica.group, replica.election.term)
+        digests[peer]?.led ^= Self.digest(replica.group, replica.election.term)
     }
 
-    func toggleDigest(of replica: Replica, for peer: NodeID) {
-        guard replica.knownLeader == peer else { return toggleFollower(replica, peer) }
-        haveDigestsChanged = true
-        shard.peers[peer]?.digests.believed ^= Self.digest(replica.group, replica.election.term)
+    /// Computes the hashes with which heartbeats check that this node and a new peer agree on who leads each group.
+    func peerAdded(_ peer: NodeID) {
+        (digests[peer], mismatches[peer]) = (LeadershipDigests(), DigestMismatch())
+        for replica in shard.allReplicas {
+            if replica.knownLeader == peer { toggleDigest(replica, leader: peer, term: replica.election.term) }
+            if replica.knownLeader == shard.node && replica.peers.contains(peer) { toggleFollower(replica, peer) }
+        }
     }
+
+    func peerRemoved(_ peer: NodeID) { (digests[peer], mismatches[peer]) = (nil, nil) }
+    func nodeUp(_ peer: NodeID) { mismatches[peer] = DigestMismatch() }
 
     private func verifyLeaderships(of node: NodeID) {
         let believed = shard.allReplicas.filter { $0.knownLeader == node }
@@ -219,7 +216,7 @@ package final class LeaderDirectory {
     }
 
     private func send(_ kind: PeerMessageKind, leaderships: [(GroupID, Term)], to peer: NodeID) {
-        shard.peers.outboxes[peer]?.outbox.append(kind, group: .topology, sizeHint: 16 * leaderships.count) { writer in
+        shard.peers.send(kind, group: .topology, to: peer, sizeHint: 16 * leaderships.count) { writer in
             for (group, term) in leaderships {
                 writer.write(group.rawValue)
                 writer.write(term.rawValue)

@@ -2,21 +2,6 @@ package import Primitives
 import Raft
 import Topology
 
-protocol LeadershipBalancerHost: ShardContext {
-    var number: Int { get }
-    var groups: [GroupID] { get }
-    var barriers: DurabilityBarriers { get set }
-    var membership: MembershipReconciler { get }
-    var leaders: LeaderDirectory { get }
-    var campaigns: CampaignScheduler { get }
-    var counts: CountExchange { get }
-
-    func reachableVoters(of replica: Replica) -> [NodeID]
-    func isMajorityUp(_ replica: Replica) -> Bool
-    func reaches(_ other: NodeID) -> Bool
-    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
-}
-
 /// Transfers leaderships while the node keeps running: away from a draining node, back to a queue's preferred leader,
 /// and to voters with better connectivity or a faster disk.
 package final class LeadershipBalancer {
@@ -31,12 +16,11 @@ package final class LeadershipBalancer {
     /// The number of replicas that are sampled for the effects of a partition, which affects most queues alike.
     private static let partitionSample = 4_096
 
-    private unowned let shard: any LeadershipBalancerHost
+    private unowned let shard: Shard
     private var preferredTransfers = PreferredLeaderTransfers()
     /// For each node that was paused or partitioned, the earliest time at which it gets its leaderships back.
     private var earliestReturn = NodeMap<Instant>()
     private var claims = LeadershipClaims()
-    private var connectivity = Connectivity()
     private var groupsToHandOver = Ring<GroupID>()
     /// The groups that a draining node has yet to scan for leaderships of idle replicas.
     private var unscannedGroups: ArraySlice<GroupID> = []
@@ -49,10 +33,12 @@ package final class LeadershipBalancer {
     /// Whether the node is being drained: it hands its leaderships over, and leads only if no other node can.
     package private(set) var isDraining = false
 
-    init(_ shard: any LeadershipBalancerHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     var nextDeadline: Instant {
-        let next = min(min(preferredTransfers.next, claims.next), min(connectivity.nextReview, connectivity.nextReport))
+        let next = min(
+            min(preferredTransfers.next, claims.next), min(shard.connectivity.nextReview, shard.connectivity.nextReport)
+        )
         guard !groupsToHandOver.isEmpty || !unscannedGroups.isEmpty else { return next }
         return min(next, max(transfers.nextFreeSlot(below: shard.configuration.shardCampaignLimit), shard.now))
     }
@@ -76,7 +62,7 @@ package final class LeadershipBalancer {
                 preferredTransfers.retry(peer, at: shard.now + Self.transferRetryDelay)
             }
         }
-        if connectivity.nextReport <= shard.now { updateConnectivity() }
+        if shard.connectivity.nextReport <= shard.now { updateConnectivity() }
         checkConnectivity()
         let pause = ShardConfiguration.leaderReturnInterval
         for group in preferredTransfers.takeGroups(due: shard.now, pause: pause, underWay: transfers.count) {
@@ -110,9 +96,10 @@ package final class LeadershipBalancer {
             mayLead(voter, replica) && target.map { $0.member(voter) != nil } ?? true
         }
         func merit(_ voter: NodeID) -> (Int, Int, Int, LogIndex) {
-            let isCaughtUp = shard.membership.hasCaughtUp(voter, replica)
+            let isCaughtUp = shard.memberProgress.hasCaughtUp(voter, replica)
             return (
-                drainingPeers.contains(voter) ? 0 : 1, isCaughtUp ? 1 : 0, connectivity.extraReachableNodes(of: voter),
+                drainingPeers.contains(voter) ? 0 : 1, isCaughtUp ? 1 : 0,
+                shard.connectivity.extraReachableNodes(of: voter),
                 isCaughtUp ? .zero : replica.match(of: voter)
             )
         }
@@ -142,7 +129,7 @@ package final class LeadershipBalancer {
         if let target = replica.raft.transferTarget, isPreferred(target, by: replica) {
             scheduleLeadershipReturn(of: target)
         }
-        replica.raft.abortTransfer()
+        replica.abortTransfer()
         shard.enqueue(replica)
     }
 
@@ -152,16 +139,15 @@ package final class LeadershipBalancer {
         guard replica.isServing, replica.leadership?.transferEndsAt == nil, !replica.raft.hasUncommitted,
             replica.raft.durableIndex < replica.raft.commit,
             shard.barriers.oldestAge(at: shard.now) >= shard.configuration.stallLimit,
-            let successor = bestSuccessor(of: replica), connectivity.extraReachableNodes(of: successor) >= 0
+            let successor = bestSuccessor(of: replica), shard.connectivity.extraReachableNodes(of: successor) >= 0
         else { return }
         transfer(replica, to: successor)
     }
 
     // MARK: Draining
 
-    /// Hands over every leadership until `revive(now:)`. The caller repeats this until `ledGroups` is 0 or it gives up.
-    package func handOver(now: Instant) {
-        shard.now = now
+    /// Hands over every leadership until `revive`. The caller repeats this until `ledGroups` is 0 or it gives up.
+    package func handOver() {
         isDraining = true
         shard.counts.drainBegan()
         shard.workers.enqueue(.handOver)
@@ -215,9 +201,8 @@ package final class LeadershipBalancer {
         shard.workers.enqueue(.task { $0.balancer.set(peer, isDraining: isDraining) })
     }
 
-    /// Ends the draining. The leaderships stay where they are until `reclaimLeaderships(now:)`.
-    package func revive(now: Instant) {
-        shard.now = now
+    /// Ends the draining. The leaderships stay where they are until `reclaimLeaderships`.
+    package func revive() {
         guard isDraining else { return }
         isDraining = false
         groupsToHandOver = Ring()
@@ -237,8 +222,7 @@ package final class LeadershipBalancer {
     // MARK: Preferred leaders
 
     /// Asks the other nodes to return this node's preferred leaderships, as they would after a restart.
-    package func reclaimLeaderships(now: Instant) {
-        shard.now = now
+    package func reclaimLeaderships() {
         claims.isSuspended = false
         shard.workers.enqueue(.task { $0.balancer.claims.isSuspended = false })
         requestLeaderships(from: shard.peerNodes)
@@ -283,7 +267,7 @@ package final class LeadershipBalancer {
     private func requestLeaderships(from peers: [NodeID]) {
         // Leaderships are requested with an empty leader announcement.
         for peer in peers where shard.isLinked(peer) {
-            shard.peers.outboxes[peer]?.outbox.append(.leaderAnnouncement, group: .topology) { _ in }
+            shard.peers.send(.leaderAnnouncement, group: .topology, to: peer) { _ in }
         }
     }
 
@@ -306,20 +290,18 @@ package final class LeadershipBalancer {
     }
 
     /// Transfers leaderships back to their preferred leader without the usual delay, at an operator's request.
-    package func returnLeaderships(to peer: NodeID, now: Instant) {
-        shard.now = now
-        shard.workers.enqueue(.task { $0.balancer.returnLeaderships(to: peer, now: $0.now) })
+    package func returnLeaderships(to peer: NodeID) {
+        shard.workers.enqueue(.task { $0.balancer.returnLeaderships(to: peer) })
         earliestReturn[peer] = nil
         if peer != shard.node {
-            preferredTransfers.expect(peer, at: now)
+            preferredTransfers.expect(peer, at: shard.now)
         } else if !isDraining {
             claims.isSuspended = false
         }
     }
 
     /// Transfers one group to its preferred leader at an operator's request, if that node is ready.
-    package func returnLeadership(of group: GroupID, now: Instant) {
-        shard.now = now
+    package func returnLeadership(of group: GroupID) {
         shard.workers.run(for: group) { host in
             host.replicas[group].map(host.idle.wake)
             guard let replica = host.replicas[group],
@@ -359,7 +341,8 @@ package final class LeadershipBalancer {
     /// Whether the preferred leader could take over at once, and is connected to at least as many nodes as this node.
     private func canTransferNow(_ replica: Replica, for peer: NodeID) -> Bool {
         guard replica.isServing, !replica.isReconciling, replica.leadership?.transferEndsAt == nil,
-            isPreferred(peer, by: replica), mayLead(peer, replica), connectivity.extraReachableNodes(of: peer) >= 0
+            isPreferred(peer, by: replica), mayLead(peer, replica),
+            shard.connectivity.extraReachableNodes(of: peer) >= 0
         else { return false }
         let match = replica.match(of: peer)
         return match + Self.lagLimit >= replica.raft.lastIndex
@@ -373,52 +356,46 @@ package final class LeadershipBalancer {
     /// - Parameter newLink: a peer that is told in any case.
     func updateConnectivity(newLink: NodeID? = nil) {
         let nodes = shard.peerNodes.filter(shard.reaches)
-        let hasChanged = Set(nodes) != connectivity.own
-        let mayWait = shard.peers.isLargeCluster && connectivity.own.isSubset(of: nodes)
-        for peer in connectivity.update(own: Set(nodes), now: shard.now) { scheduleLeadershipReturn(of: peer) }
+        let hasChanged = Set(nodes) != shard.connectivity.own
+        let mayWait = shard.peers.isLargeCluster && shard.connectivity.own.isSubset(of: nodes)
+        for peer in shard.connectivity.update(own: Set(nodes), now: shard.now) { scheduleLeadershipReturn(of: peer) }
         guard shard.isMain else { return }
         if hasChanged {
             let due = mayWait ? shard.now + Connectivity.reportDelay : shard.now
-            connectivity.nextReport = min(connectivity.nextReport, due)
+            shard.connectivity.nextReport = min(shard.connectivity.nextReport, due)
         }
-        let notifiesAllPeers = connectivity.nextReport <= shard.now
-        if notifiesAllPeers { connectivity.nextReport = .distantFuture }
+        let notifiesAllPeers = shard.connectivity.nextReport <= shard.now
+        if notifiesAllPeers { shard.connectivity.nextReport = .distantFuture }
         for peer in shard.peerNodes
         where (notifiesAllPeers || peer == newLink) && shard.isLinked(peer) {
-            shard.peers.outboxes[peer]?.outbox.append(.reachableNodes, group: .topology) { writer in
+            shard.peers.send(.reachableNodes, group: .topology, to: peer) { writer in
                 for other in nodes { writer.write(other.rawValue) }
             }
         }
     }
 
-    func nodesAlsoReached(by peer: NodeID) -> Set<NodeID> { connectivity.nodesAlsoReached(by: peer) }
-
     /// Whether all nodes reach each other, as far as they have reported.
     package var isFullyConnected: Bool {
-        shard.peerNodes.allSatisfy { shard.reaches($0) && connectivity.extraReachableNodes(of: $0) >= 0 }
-    }
-
-    package func isReachedByPeer(_ node: NodeID) -> Bool {
-        connectivity.peersReaching(of: node).contains(where: shard.reaches)
+        shard.peerNodes.allSatisfy { shard.reaches($0) && shard.connectivity.extraReachableNodes(of: $0) >= 0 }
     }
 
     func peerLinkDown(_ peer: NodeID) {
         drainingPeers.remove(peer)
-        connectivity.forget(peer)
+        shard.connectivity.forget(peer)
         updateConnectivity()
     }
 
     func receive(reachableNodes content: Bytes, from peer: NodeID) throws(DecodingFailure) {
         let nodes = try Connectivity.decode(content)
         guard shard.isLinked(peer) else { return }
-        connectivity.report(nodes, by: peer)
+        shard.connectivity.report(nodes, by: peer)
         updateConnectivity()
     }
 
     /// Queues the leaderships that a better connected voter should take.
     private func checkConnectivity() {
-        guard connectivity.nextReview <= shard.now else { return }
-        connectivity.nextReview = shard.now + Self.reviewInterval
+        guard shard.connectivity.nextReview <= shard.now else { return }
+        shard.connectivity.nextReview = shard.now + Self.reviewInterval
         guard !preferredTransfers.hasGroups else { return }
         shard.idle.record(.connectivityDiffers)
         preferredTransfers.add(
@@ -431,8 +408,10 @@ package final class LeadershipBalancer {
 
     /// Returns a voter that could take over and has reached more nodes than this leader for `requiredStableTime`.
     private func betterConnectedVoter(of replica: Replica) -> NodeID? {
-        guard replica.isServing, connectivity.hasBetterPeer, let voter = bestSuccessor(of: replica) else { return nil }
-        let betterNodes = connectivity.betterPeers(for: Connectivity.requiredStableTime, now: shard.now)
+        guard replica.isServing, shard.connectivity.hasBetterPeer, let voter = bestSuccessor(of: replica) else {
+            return nil
+        }
+        let betterNodes = shard.connectivity.betterPeers(for: Connectivity.requiredStableTime, now: shard.now)
         return betterNodes.contains(voter) ? voter : nil
     }
 
@@ -440,7 +419,7 @@ package final class LeadershipBalancer {
     /// node that the peers can reach but this node cannot. With thousands of queues it is a lower bound.
     var partitionedQueues: Int {
         guard shard.campaigns.leaderlessGroups > 0,
-            !connectivity.betterPeers(for: Self.partitionTimeout, now: shard.now).isEmpty
+            !shard.connectivity.betterPeers(for: Self.partitionTimeout, now: shard.now).isEmpty
         else { return 0 }
         let sample = shard.allReplicas.prefix(Self.partitionSample).filter(\.workFlags.isIdle)
         return (shard.idle.inUse + sample).count { replica in

@@ -13,18 +13,18 @@ package final class MachineHost {
     }
 
     package var configuration: ShardConfiguration { shard.configuration }
-    /// The time of the event being handled. A service sets it whenever it is called from outside the shard.
-    package var now: Instant {
-        get { shard.now }
-        set { shard.now = newValue }
-    }
+    /// The time of the input that the shard is handling.
+    package var now: Instant { shard.now }
+
+    /// Begins an input that a service receives from outside the shard.
+    package func advance(to now: Instant) { shard.advance(to: now) }
 
     /// Returns a request ID that is unique in this process.
     package func nextRequestID() -> UInt64 { shard.nextRequestID() }
 
     package var workers: WorkerShards { shard.workers }
 
-    package var hasDiskAlarm: Bool { shard.logBudget.hasDiskAlarm }
+    package var hasDiskAlarm: Bool { shard.snapshotTaker.budget.hasDiskAlarm }
 
     /// Asks the node log to free a preallocated segment temporarily, so that a stream has space to compact its files.
     package func borrowSegment() { shard.output.events.append(.segmentWanted) }
@@ -36,7 +36,7 @@ package final class MachineHost {
 
     /// Proposes a change of the metadata. The proposal may be lost.
     package func propose(_ command: TopologyCommand, mayDefer: Bool = false) {
-        _ = shard.propose(command, mayDefer: mayDefer)
+        shard.metadataProposer.propose(command, mayDefer: mayDefer)
     }
 
     // MARK: Groups
@@ -98,6 +98,6 @@ package final class MachineHost {
     package func send(
         _ kind: PeerMessageKind, group: GroupID, to peer: NodeID, sizeHint: Int, _ content: (inout ByteWriter) -> Void
     ) {
-        shard.peers.outboxes[peer]?.outbox.append(kind, group: group, sizeHint: sizeHint, content)
+        shard.peers.send(kind, group: group, to: peer, sizeHint: sizeHint, content)
     }
 }

@@ -28,7 +28,7 @@ extension Shard {
     /// Creates this node's replica of a group that the metadata does not manage, unless it exists. Every member has to
     /// do so with the same initial configuration.
     package func create(_ group: GroupID, _ initialDescriptor: GroupDescriptor, now: Instant) throws(UnknownGroupKind) {
-        self.now = now
+        advance(to: now)
         guard service(for: initialDescriptor.kind) != nil else {
             throw UnknownGroupKind(group: group, kind: initialDescriptor.kind)
         }
@@ -44,7 +44,7 @@ extension Shard {
     package func receive(
         fromGateway content: Bytes, on sender: NodeID, for kind: GroupKind, group: GroupID, now: Instant
     ) throws(DecodingFailure) {
-        self.now = now
+        advance(to: now)
         if hosts(group) { return try service(for: kind)?.receive(.gateway, content, group: group, from: sender) ?? () }
         workers.run(for: group, commands: (content.count, node)) { worker in
             do throws(DecodingFailure) {

@@ -9,12 +9,15 @@ final class AddressSnapshotScheduler {
     /// Lets one snapshot cover the nodes that join together.
     private static let delay = Interval.seconds(2)
 
-    private unowned let shard: any MembershipReconcilerHost
+    private unowned let shard: ShardContext
+    private let taker: SnapshotTaker
     private(set) var nextDeadline = Instant.distantFuture
     /// The index that the snapshot must include.
     private var index = LogIndex.zero
 
-    init(_ shard: any MembershipReconcilerHost) { self.shard = shard }
+    init(_ shard: ShardContext, taker: SnapshotTaker) {
+        (self.shard, self.taker) = (shard, taker)
+    }
 
     func nodeRegistered(_ node: NodeID, at index: LogIndex) {
         guard let replica = shard.replicas[.topology], replica.initialDescriptor.member(node) == nil else { return }
@@ -27,7 +30,7 @@ final class AddressSnapshotScheduler {
         nextDeadline = .distantFuture
         guard let replica = shard.replicas[.topology], replica.locations.base < index
         else { return }
-        shard.snapshotTaker.takeNow(replica)
+        taker.takeNow(replica)
         // Check again later, because the snapshot may not have started, or may be abandoned.
         nextDeadline = shard.now + Self.delay
     }

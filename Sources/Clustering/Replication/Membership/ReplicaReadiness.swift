@@ -3,20 +3,6 @@ package import Primitives
 import Raft
 import Topology
 
-protocol ReplicaReadinessHost: ShardContext {
-    var directoryID: StoreID { get }
-    var states: NodeStates { get }
-    var isMetadataCurrent: Bool { get }
-    var lifecycle: ReplicaLifecycle { get }
-    var counts: CountExchange { get }
-    var verifier: DirectoryVerifier { get }
-
-    func isReachable(_ node: NodeID, of replica: Replica) -> Bool
-    func isMajorityUp(_ replica: Replica) -> Bool
-    func reaches(_ other: NodeID) -> Bool
-    func registeredDirectory(of node: NodeID) -> StoreID?
-}
-
 /// Tracks the local replicas that cannot be relied on yet, and derives from them whether the node is ready for clients
 /// and whether it can be stopped. The answers of the main shard include its worker shards.
 package final class ReplicaReadiness {
@@ -24,7 +10,7 @@ package final class ReplicaReadiness {
     /// catch up in little more than a second.
     private static let waitingFactor = 16
 
-    private unowned let shard: any ReplicaReadinessHost
+    private unowned let shard: Shard
     /// Replicas that may not vote because their logs may lack acknowledged entries.
     private var votelessGroups: Set<GroupID> = []
     /// Replicas that have yet to become voters, or permanent learners of the metadata group.
@@ -35,7 +21,7 @@ package final class ReplicaReadiness {
     /// When the node returned without its data; nil once the rejoin is complete.
     private var rejoiningSince: Instant?
 
-    init(_ shard: any ReplicaReadinessHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     // MARK: Changes of replicas
 

@@ -3,49 +3,8 @@ import Primitives
 import Raft
 import Topology
 
-// The configurations in a group's log, and which nodes are their members.
+// The configurations in a group's log.
 extension Shard {
-    /// Whether a node's last connection used the data directory in the group's configuration; false if it had none.
-    func isMember(_ node: NodeID, of replica: Replica) -> Bool {
-        guard let member = replica.descriptor.member(node), let directoryID = peers[node]?.directoryID else {
-            return false
-        }
-        return member.directoryID == directoryID || planted(.acceptsAnyStore)
-    }
-
-    func isReachable(_ node: NodeID, of replica: Replica) -> Bool {
-        peers[node]?.isLinked ?? false && isMember(node, of: replica)
-    }
-
-    /// Whether the leader replicates to a node: either a member, or a member's node on a newly registered data
-    /// directory. A queue replicates to such a new directory only during a membership change.
-    func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool {
-        if isMember(peer, of: replica) { return true }
-        guard let member = replica.descriptor.member(peer),
-            let directoryID = peers[peer]?.directoryID, topology.directoryID(of: peer) == directoryID
-        else { return false }
-        return replica.group == .topology
-            || replica.isReconciling
-                && topology.queue(group: replica.group)?.replica(on: peer)?.since == member.since
-    }
-
-    func reachableVoters(of replica: Replica) -> [NodeID] {
-        replica.raft.configuration.voters.filter { $0 != node && isUp($0) && isReachable($0, of: replica) }
-    }
-
-    func isMajorityUp(_ replica: Replica) -> Bool {
-        upVoters(of: replica, among: replica.raft.configuration.voters) >= replica.quorum
-    }
-
-    /// Counts the given voters that are up and not known to be on another data directory.
-    func upVoters(of replica: Replica, among voters: [NodeID]) -> Int {
-        voters.count { voter in
-            guard voter != node else { return true }
-            guard let peer = peers[voter], peer.isUp else { return false }
-            return peer.directoryID == nil || isMember(voter, of: replica)
-        }
-    }
-
     /// Decodes the configuration entries in `entries`, which were validated on arrival.
     static func configurations(in entries: [Entry]) -> [(index: LogIndex, descriptor: GroupDescriptor)] {
         entries.compactMap { entry in
@@ -90,12 +49,7 @@ extension Shard {
         invariant(!replica.isVolatile, "a volatile group keeps its only member")
         let wasIdle = !replica.raft.hasUncommitted
         ready.removeAll()
-        let index: LogIndex
-        do throws(ConfigurationRefusal) {
-            index = try replica.raft.proposeConfiguration(replica.configuration(of: next), into: &ready)
-        } catch {
-            return
-        }
+        guard let index = replica.proposeConfiguration(next, into: &ready) else { return }
         if wasIdle { replica.leadership?.lastProgress = now }
         invariant(index == replica.tail.end, "a configuration entry directly follows the cached log")
         let entry = next.encoded().withUnsafeBytes { headers in

@@ -9,14 +9,14 @@ final class VoterReconciler {
     /// because the majorities of configurations that are two steps apart need not overlap.
     private static let requiredStableTime = Interval.seconds(3)
 
-    private unowned let shard: any MembershipReconcilerHost
+    private unowned let shard: Shard
     private(set) var nextDeadline = Instant.distantFuture
     private var term = Term.zero
     private var observations: [NodeID: (isLive: Bool, since: Instant)] = [:]
     /// Since when the voters have been committed and have had a live quorum.
     private var stableSince: Instant?
 
-    init(_ shard: any MembershipReconcilerHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     /// Returns whether this reconciler manages the group's members, and if so schedules a review.
     func scheduleIfResponsible(_ replica: Replica) -> Bool {
@@ -80,7 +80,7 @@ final class VoterReconciler {
 
     private func couldVote(_ peer: NodeID, _ replica: Replica) -> Bool {
         guard shard.isMember(peer, of: replica), let progress = replica.raft.progress(of: peer) else { return false }
-        return shard.membership.hasCaughtUp(peer, replica) && progress.commitMatch >= progress.match
+        return shard.memberProgress.hasCaughtUp(peer, replica) && progress.commitMatch >= progress.match
     }
 
     private func makePlanner(for replica: Replica) -> VoterPlanner {

@@ -71,7 +71,7 @@ struct MetadataEffects {
             // Wake the group's leader, so that it ends its completed membership change.
             if let replica = shard.replicas[record.group], replica.isReconciling { shard.enqueue(replica) }
         case .nodeRegistered(let record):
-            shard.membership.addresses.nodeRegistered(record.id, at: index)
+            shard.addressSnapshots.nodeRegistered(record.id, at: index)
             if shard.topologyLeader == shard.node && !shard.peerNodes.contains(record.id) && record.id != shard.node {
                 shard.note(.nodeJoined(record.id))
             }
@@ -84,7 +84,7 @@ struct MetadataEffects {
         case .featureLevelRaised(let level):
             if shard.isMain { shard.output.events.append(.featureLevelRaised(level)) }
             if !shard.startHistories.isRecorded { shard.startHistories.write() }
-            shard.peers.haveChanged = true
+            shard.peers.setNeedsNewLinks()
         case .queueDeleted(let record):
             shard.leaders.groupDeleted(record.group)
             shard.workers.groupDeleted(record.group)

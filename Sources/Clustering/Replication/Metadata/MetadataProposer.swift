@@ -2,22 +2,11 @@ import Primitives
 import Raft
 import Topology
 
-protocol MetadataProposerHost: ShardContext {
-    var incarnation: Incarnation { get }
-    var topologyLeader: NodeID? { get }
-    var clusterMembers: [NodeID] { get }
-    var isZonePending: Bool { get }
-    var directories: DirectoryRegistry { get }
-
-    func submit(_ batch: Proposal, to replica: Replica)
-    func submit(upgrade: Proposal, to replica: Replica)
-}
-
 /// Sends this node's metadata commands to the metadata's leader until they are applied or expire.
 final class MetadataProposer {
     private static let longestDeferral = Interval.milliseconds(2)
 
-    private unowned let shard: any MetadataProposerHost
+    private unowned let shard: ShardContext
     private var requests = TopologyRequests()
     /// The requests that are sent with the next one, or at `deferredUntil`.
     private var deferred: [Bytes] = []
@@ -27,13 +16,17 @@ final class MetadataProposer {
     private var proposalTerm = Term.zero
     private var zoneDeadline: Instant?
 
-    init(_ shard: any MetadataProposerHost) { self.shard = shard }
+    init(_ shard: ShardContext) { self.shard = shard }
 
     var nextDeadline: Instant { min(requests.nextDeadline, deferredUntil) }
 
     /// - Parameter mayDefer: whether the command may wait a moment to share the entry, and the sync, of the next one.
-    func propose(_ command: TopologyCommand, mayDefer: Bool = false) -> TopologyRequestID {
-        invariant(shard.isMain, "only the main shard numbers metadata requests, or deduplication would drop some")
+    @discardableResult func propose(_ command: TopologyCommand, mayDefer: Bool = false) -> TopologyRequestID {
+        // Only the main shard numbers requests, or deduplication would drop some.
+        guard shard.isMain else {
+            shard.requests.append(.propose(command, mayDefer: mayDefer))
+            return .none
+        }
         let (id, encoded, isDue) = requests.add(
             command, node: shard.node, incarnation: shard.incarnation,
             deadline: shard.now + shard.configuration.topologyTimeout)
@@ -86,8 +79,8 @@ final class MetadataProposer {
         } else if shard.topology.hasReachedFloor {
             // Send each request as a separate message, because together they may not fit into an entry.
             for request in commands {
-                shard.peers.outboxes[leader]?.outbox.append(
-                    .topologyCommands, group: .topology, sizeHint: request.count
+                shard.peers.send(
+                    .topologyCommands, group: .topology, to: leader, sizeHint: request.count
                 ) {
                     $0.write(request)
                 }
@@ -101,7 +94,7 @@ final class MetadataProposer {
         if !due.isEmpty { forward(due) }
         guard shard.isZonePending, zoneDeadline.map({ $0 <= shard.now }) ?? true else { return }
         zoneDeadline = shard.now + shard.configuration.topologyTimeout
-        _ = propose(.setZone(shard.node, shard.configuration.zone))
+        propose(.setZone(shard.node, shard.configuration.zone))
     }
 
     /// On the leader, proposes the commands that another node has forwarded.
@@ -113,12 +106,13 @@ final class MetadataProposer {
         shard.submit(Proposal(headers: content, bodies: Bytes(), commandCount: count), to: replica)
     }
 
-    func runTimers() {
+    /// Returns whether the deadline of a request has passed.
+    func expireRequests() -> Bool {
         if deferredUntil <= shard.now { forward([]) }
-        guard requests.nextDeadline <= shard.now else { return }
+        guard requests.nextDeadline <= shard.now else { return false }
         while let counter = requests.popExpired(now: shard.now) { shard.output.topologyExpired.append(counter) }
         forwardDue()
-        shard.directories.checkAllDirectories()
+        return true
     }
 
     /// On the leader, raises the feature level to the highest that all nodes support. A node that is down may return

@@ -2,15 +2,6 @@ package import NodeTypes
 package import Primitives
 import Topology
 
-protocol MetadataQueriesHost: ShardContext {
-    var states: NodeStates { get }
-    var topologyApplied: LogIndex { get }
-    var topologyLeader: NodeID? { get }
-    var linearizableReads: LinearizableReads { get }
-
-    func nextRequestID() -> UInt64
-}
-
 /// Finds out how current the nodes' replicas of the metadata are.
 ///
 /// Before a node reports that an object does not exist, it must know that its replica is not merely behind. After a
@@ -31,7 +22,7 @@ package final class MetadataQueries {
     private static let retryInterval = Interval.milliseconds(50)
     private static let waitingLimit = 16_384
 
-    private unowned let shard: any MetadataQueriesHost
+    private unowned let shard: Shard
     private var queries: [UInt64: MetadataQuery] = [:]
     /// Peers' requests that wait for an index that this node has not applied yet.
     private var waitingRequests: [MetadataSyncRequest] = []
@@ -41,31 +32,29 @@ package final class MetadataQueries {
     private var isLeaderSilent = false
     private(set) var nextDeadline = Instant.distantFuture
 
-    init(_ shard: any MetadataQueriesHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     // MARK: Asking
 
     /// Asks whether the local metadata includes every change that any node has confirmed so far.
     ///
     /// - Returns: the query's ID in `ShardOutput.metadataAnswers`. The answer is false after a timeout.
-    package func confirmMetadata(now: Instant) -> UInt64 {
-        shard.now = now
+    package func confirmMetadata() -> UInt64 {
         let timeout = isLeaderSilent ? Self.shortTimeout : Self.leaderTimeout + shard.configuration.failureTimeout
-        return startQuery(MetadataQuery(index: nil, laggingNodes: [], deadline: now + timeout)) { askLeader($0) }
+        return startQuery(MetadataQuery(index: nil, laggingNodes: [], deadline: shard.now + timeout)) { askLeader($0) }
     }
 
     /// Asks whether all serving nodes have applied the metadata as far as this node has. A slow node is never skipped,
     /// because it keeps confirming the messages that it routes with its stale metadata.
     ///
     /// - Returns: the query's ID in `ShardOutput.metadataAnswers`. The answer is false after a timeout.
-    package func awaitFollowers(now: Instant) -> UInt64 {
-        shard.now = now
+    package func awaitFollowers() -> UInt64 {
         let others = Set(
             shard.peerNodes.filter {
                 shard.states[$0] == .serving && reportedIndices[$0] != shard.topologyApplied
             })
         let query = MetadataQuery(
-            index: shard.topologyApplied, laggingNodes: others, deadline: now + Self.followerTimeout)
+            index: shard.topologyApplied, laggingNodes: others, deadline: shard.now + Self.followerTimeout)
         return startQuery(query) { number in
             for other in others.sorted() { sendRequest(number, through: shard.topologyApplied, of: other) }
         }
@@ -107,7 +96,7 @@ package final class MetadataQueries {
     }
 
     private func send(_ kind: PeerMessageKind, _ number: UInt64, _ index: LogIndex, to other: NodeID) {
-        shard.peers.outboxes[other]?.outbox.append(kind, group: .topology, sizeHint: 16) {
+        shard.peers.send(kind, group: .topology, to: other, sizeHint: 16) {
             $0.write(number)
             $0.write(index.rawValue)
         }

@@ -2,11 +2,6 @@ import NodeTypes
 package import Primitives
 import Topology
 
-protocol AbsenceDetectorHost: ShardContext {
-    func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
-    func nodeEnded(_ node: NodeID)
-}
-
 /// Decides when an unreachable node counts as gone. Its non-replicated queues are then deleted, and its clients'
 /// resources are released.
 ///
@@ -34,7 +29,7 @@ package final class AbsenceDetector {
     /// The interval at which the other nodes are asked again about a process that seems to have ended.
     private static let endedProcessInterval = Interval.milliseconds(50)
 
-    private unowned let shard: any AbsenceDetectorHost
+    private unowned let shard: Shard
     /// When each absent node is checked next.
     private var due = DeadlineQueue<NodeID>()
     private var probes: [NodeID: Probe] = [:]
@@ -45,7 +40,7 @@ package final class AbsenceDetector {
     /// The time from which silence is measured for a node that has never sent this process a heartbeat.
     private var firstCheckAt: Instant?
 
-    init(_ shard: any AbsenceDetectorHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     var nextDeadline: Instant { due.next }
 
@@ -69,7 +64,7 @@ package final class AbsenceDetector {
         else { return }
         guard !state.isUp else {
             // A restarted node may send heartbeats for long before it can commit the start that deletes its old queues.
-            if state.heardProcess ?? process > process { _ = shard.propose(.nodeLost(owner, process), now: shard.now) }
+            if state.heardProcess ?? process > process { shard.metadataProposer.propose(.nodeLost(owner, process)) }
             return
         }
         if redeclaredQueues[owner]?.lostAt != state.lostAt { redeclaredQueues[owner] = (state.lostAt, []) }
@@ -119,11 +114,11 @@ package final class AbsenceDetector {
         guard let incarnation = incarnationWithQueues(peer) else { return }
         let redeclaredIDs = redeclaredQueues.removeValue(forKey: peer)?.queues ?? []
         if isLost {
-            _ = shard.propose(.nodeLost(peer, incarnation), now: shard.now)
+            shard.metadataProposer.propose(.nodeLost(peer, incarnation))
         } else {
             for queue in redeclaredIDs.sorted().compactMap({ shard.topology.queue(group: GroupID($0)) }) {
-                _ = shard.propose(
-                    .deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id), now: shard.now)
+                shard.metadataProposer.propose(
+                    .deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id))
             }
         }
         watch(peer)
@@ -148,7 +143,7 @@ package final class AbsenceDetector {
         let others = shard.peerNodes.filter { $0 != peer && shard.isUp($0) }
         probes[peer] = Probe(askedAt: shard.now, open: Set(others), hasWitnesses: !others.isEmpty)
         for other in others {
-            shard.peers.outboxes[other]?.outbox.append(.absenceRequest, group: .topology) {
+            shard.peers.send(.absenceRequest, group: .topology, to: other) {
                 $0.write(peer.rawValue)
                 $0.write(UInt8(0))
             }
@@ -167,7 +162,7 @@ package final class AbsenceDetector {
     func receive(absenceRequest content: Bytes, from requester: NodeID) throws(DecodingFailure) {
         let (peer, _) = try Self.decodeAbsence(content)
         let isHeard = shard.isUp(peer)
-        shard.peers.outboxes[requester]?.outbox.append(.absenceAnswer, group: .topology) {
+        shard.peers.send(.absenceAnswer, group: .topology, to: requester) {
             $0.write(peer.rawValue)
             $0.write(UInt8(isHeard ? 1 : 0))
         }

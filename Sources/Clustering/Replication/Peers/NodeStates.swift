@@ -4,7 +4,7 @@ import Topology
 
 /// Derives each node's `NodeState` from the heartbeats, the peer links and the metadata; see <doc:NodeStates>.
 package struct NodeStates {
-    let shard: Shard
+    let shard: ShardContext
 
     /// A peer that is not `serving` applies all metadata that this node has applied before it admits clients.
     package subscript(node: NodeID) -> NodeState {
@@ -12,7 +12,8 @@ package struct NodeStates {
             return shard.isMetadataCurrent && shard.trust.state == .trusted ? .serving : .starting
         }
         guard shard.reaches(node), let process = linkedProcess(of: node) else {
-            return shard.isUp(node) || shard.balancer.isReachedByPeer(node) ? .cutOff : .down
+            let isReachedByPeer = shard.connectivity.peersReaching(of: node).contains(where: shard.reaches)
+            return shard.isUp(node) || isReachedByPeer ? .cutOff : .down
         }
         let hasStarted = shard.topology.incarnation(of: node).map { $0 >= process } ?? false
         return hasStarted || shard.planted(.countsWaitingNodes) ? .serving : .starting

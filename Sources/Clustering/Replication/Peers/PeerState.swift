@@ -95,20 +95,13 @@ package struct PeerState {
     var isBackedUp = false
     /// Appends that did not fit into this tick take priority over client commands in the next one.
     var appendsHavePriority = false
-    /// The durable log position that this node last sent the peer, so that the peer can detect a later rollback.
-    var reportedFrame: UInt64 = 0
     var failureTimeout: Interval?
-    /// Tracks how long the peer's heartbeats have disagreed with this node about which groups the peer leads.
-    var mismatch = DigestMismatch()
-    var digests = LeadershipDigests()
 
     package init() {}
 
     package mutating func apply(_ event: Event, now: Instant) {
         switch event {
-        case .heard(let incarnation):
-            (liveness, heardProcess, upSince) = (.up, incarnation, now)
-            mismatch = DigestMismatch()
+        case .heard(let incarnation): (liveness, heardProcess, upSince) = (.up, incarnation, now)
         case .silent(let hasEnded):
             if isUp { lostAt = now }
             // Mere silence does not withdraw earlier evidence that the process has ended.
@@ -139,12 +132,4 @@ package struct PeerState {
         guard isReached, process == heardProcess, !standing.isRetiredDirectory else { return nil }
         return directoryDistrustedUntil <= now ? directoryID : nil
     }
-}
-
-/// Hashes of the shared groups that this node leads and that a peer leads. Heartbeats use them to find stale leaders.
-struct LeadershipDigests: Sendable {
-    /// The XOR of the hashes of the groups that this node leads and the peer follows.
-    var led: UInt64 = 0
-    /// The XOR of the hashes of the groups that this node believes the peer to lead.
-    var believed: UInt64 = 0
 }

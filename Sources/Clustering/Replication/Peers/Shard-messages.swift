@@ -3,7 +3,7 @@ package import Primitives
 extension Shard {
     /// Handles a peer's payload. Stops at a malformed message and returns false; the caller then resets the peer link.
     package func receive(_ payload: Bytes, from node: NodeID, now: Instant) -> Bool {
-        self.now = now
+        advance(to: now)
         guard let peer = peers[node], !peer.standing.isIgnored else { return true }
         var reader = PeerPayloadReader(payload)
         var isAdmitted = peer.startHistoryCheck.admitsMessages
@@ -32,7 +32,10 @@ extension Shard {
             break
         case .storeHistories: try startHistories.receive(startHistories: content, from: node)
         case .counts: try counts.receive(counts: content, from: node)
-        case .electionRequest: try lateLeaders.receive(electionRequest: content, group: group)
+        case .electionRequest:
+            if let leader = try lateLeaders.receive(electionRequest: content, group: group) {
+                giveUp(leader, in: group)
+            }
         case .raft: try received(raft: content, group: group, from: node)
         case .client, .leader, .leaderToLoop:
             try kind.groupKind.flatMap { service(for: $0) }?.receive(kind, content, group: group, from: node)
@@ -68,8 +71,11 @@ extension Shard {
         switch message {
         case .offer(let offer): snapshotReceiver.receiveOffer(offer, replica, from: node)
         case .request(let snapshotID, let after, let offset):
-            guard replicatesTo(node, replica) else { return }
-            snapshotSender.partRequested(replica, snapshotID, after: after, offset: offset, to: node)
+            guard replicatesTo(node, replica),
+                snapshotSender.partRequested(replica, snapshotID, after: after, offset: offset, to: node)
+            else { return }
+            // A request for a part of the snapshot acknowledges the previous part, which frees its flow-control credit.
+            catchUps.enqueue(replica, of: node, from: .zero)
         case .entries(let snapshotID, let after, let through, let entries):
             snapshotReceiver.receiveEntries(entries, snapshotID, after: after, through: through, replica, from: node)
         case .chunk(let snapshotID, let offset, let bytes):
@@ -80,8 +86,8 @@ extension Shard {
     /// Sends a payload to the client-facing layer (gateway) of an event loop on another node.
     package func sendToGateway(of peer: NodeID, loop: UInt16, _ payload: Bytes) {
         let isFirstLoop = loop == 0
-        peers.outboxes[peer]?.outbox.append(
-            isFirstLoop ? .gateway : .gatewayToLoop, group: .topology, sizeHint: payload.count
+        peers.send(
+            isFirstLoop ? .gateway : .gatewayToLoop, group: .topology, to: peer, sizeHint: payload.count
         ) {
             if !isFirstLoop { $0.write(loop) }
             $0.write(payload)

@@ -1,19 +1,18 @@
 import Primitives
 import Raft
 
-protocol CatchUpSchedulerHost: ShardContext {
-    var snapshotSender: SnapshotSender { get }
-    var entryLoader: EntryLoader { get }
-}
-
 /// Lets the groups take turns sending stored data to peers that are catching up, within each peer's `CatchUpWindow`.
 final class CatchUpScheduler {
-    private unowned let shard: any CatchUpSchedulerHost
+    private unowned let shard: ShardContext
+    private let sender: SnapshotSender
+    private let loader: EntryLoader
     private var windows = NodeMap<CatchUpWindow>()
     /// Whether some group may be waiting to send stored data to a peer.
     private var hasWaiting = false
 
-    init(_ shard: any CatchUpSchedulerHost) { self.shard = shard }
+    init(_ shard: ShardContext, sender: SnapshotSender, loader: EntryLoader) {
+        (self.shard, self.sender, self.loader) = (shard, sender, loader)
+    }
 
     func peerAdded(_ peer: NodeID) { windows[peer] = CatchUpWindow() }
 
@@ -54,11 +53,11 @@ final class CatchUpScheduler {
             limit: shard.configuration.catchUpLimit, now: shard.now, isAcknowledged: isAcknowledged)
         {
             guard let replica = shard.replicas[group], let leadership = replica.leadership else { continue }
-            if let (through, bytes) = shard.snapshotSender.sendRequestedPart(replica, to: peer) {
+            if let (through, bytes) = sender.sendRequestedPart(replica, to: peer) {
                 window.add(group, through: through, bytes: bytes, now: shard.now)
             }
             if let outgoing = leadership.waitingAppends[peer]?.first,
-                let (through, bytes) = shard.entryLoader.read(
+                let (through, bytes) = loader.read(
                     replica, from: outgoing.append.prevIndex.next, for: .follower(peer))
             {
                 window.add(group, through: through, bytes: bytes, now: shard.now)

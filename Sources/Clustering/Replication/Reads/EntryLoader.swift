@@ -1,18 +1,9 @@
 package import LogStore
-package import Primitives
-
-protocol EntryLoaderHost: ShardContext {
-    var snapshotSender: SnapshotSender { get }
-    var repair: EntryRepair { get }
-    var catchUps: CatchUpScheduler { get }
-
-    func nextRequestID() -> UInt64
-    func sendWaitingAppends(_ replica: Replica, to node: NodeID)
-}
+import Primitives
 
 /// Reads evicted entries back from disk. Each `ReadBackBuffer` has at most one read in progress.
 package final class EntryLoader {
-    private struct PendingRead {
+    struct PendingRead {
         var group: GroupID
         var purpose: ReadPurpose
         var locations: [EntryLocation]
@@ -25,7 +16,7 @@ package final class EntryLoader {
 
     private static let retryDelay = Interval.seconds(1)
 
-    private unowned let shard: any EntryLoaderHost
+    private unowned let shard: ShardContext
     /// Filled buffers and reads in progress each get half of `ShardConfiguration.readBackLimit`.
     private let halfReadBackLimit: Int
     private var reads: [UInt64: PendingRead] = [:]
@@ -34,7 +25,7 @@ package final class EntryLoader {
     private var bodyReads: [UInt64: PendingBodies] = [:]
     private var layouts: BodyLayoutCache
 
-    init(_ shard: any EntryLoaderHost) {
+    init(_ shard: ShardContext) {
         self.shard = shard
         halfReadBackLimit = shard.configuration.readBackLimit / 2
         layouts = BodyLayoutCache(limit: shard.configuration.readBackLimit / 4)
@@ -89,50 +80,26 @@ package final class EntryLoader {
         while let request = budget.startRead(limit: halfReadBackLimit) { shard.output.reads.append(request) }
     }
 
-    package func readCompleted(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, now: Instant) {
-        shard.now = now
-        guard let pending = reads.removeValue(forKey: id) else { return }
+    func endRead(_ id: UInt64) -> PendingRead? {
+        guard let pending = reads.removeValue(forKey: id) else { return nil }
         budget.readFinished(bytes: pending.locations.byteCount)
-        if pending.purpose == .verification { return shard.repair.verificationRead(result) }
-        guard let replica = shard.replicas[pending.group] else { return }
-        if pending.purpose == .machine { return replica.machine?.entriesRead(id, result) ?? () }
-        if case .snapshot(let node, let after) = pending.purpose {
-            return shard.snapshotSender.partRead(id, result, replica, to: node, after: after)
-        }
-        if case .repair(let node) = pending.purpose {
-            return shard.repair.requestedEntriesRead(result, replica, to: node)
-        }
-        guard replica.readBuffers[pending.purpose]?.reading == id else { return }
-        switch result {
-        case .failure(let failure):
-            var buffer = ReadBackBuffer()
-            // Entries that were relocated are read again at once from their new location.
-            let hasMoved = !pending.locations.allSatisfy { replica.needs($0) }
-            buffer.retryAt = hasMoved ? now : now + Self.retryDelay
-            replica.readBuffers[pending.purpose] = buffer
-            switch pending.purpose {
-            case .apply, .delivery: retries.insert(pending.group, at: buffer.retryAt)
-            // Drop the appends that waited for the failed read. The next retransmission sends them again.
-            case .follower(let node):
-                replica.leadership?.waitingAppends[node] = nil
-                shard.catchUps.release(replica.group, of: node)
-            case .snapshot, .repair, .verification, .machine, .bodies: break
-            }
-            if case .damaged(let location) = failure { shard.repair.noteDamage(replica, location) }
-            if !hasMoved { shard.output.events.append(.readFailed(pending.group, "\(failure)")) }
-            return
-        case .success(let entries):
-            var buffer = ReadBackBuffer()
-            buffer.fill(entries)
-            replica.readBuffers[pending.purpose] = buffer
-            let key = ReadBudget.BufferKey(group: pending.group, purpose: pending.purpose)
-            budget.bufferFilled(key, read: id, bytes: buffer.byteCount, now: now)
-        }
-        switch pending.purpose {
-        case .apply, .delivery: shard.enqueue(replica)
-        case .follower(let node): shard.sendWaitingAppends(replica, to: node)
-        case .snapshot, .repair, .verification, .machine, .bodies: break
-        }
+        return pending
+    }
+
+    func fillBuffer(of replica: Replica, for purpose: ReadPurpose, with entries: [Entry], read id: UInt64) {
+        var buffer = ReadBackBuffer()
+        buffer.fill(entries)
+        replica.readBuffers[purpose] = buffer
+        let key = ReadBudget.BufferKey(group: replica.group, purpose: purpose)
+        budget.bufferFilled(key, read: id, bytes: buffer.byteCount, now: shard.now)
+    }
+
+    /// Empties the buffer of a failed read. Entries that were relocated are read again at once from their new location.
+    func retryLater(_ purpose: ReadPurpose, of replica: Replica, hasMoved: Bool) {
+        var buffer = ReadBackBuffer()
+        buffer.retryAt = hasMoved ? shard.now : shard.now + Self.retryDelay
+        replica.readBuffers[purpose] = buffer
+        if purpose == .apply || purpose == .delivery { retries.insert(replica.group, at: buffer.retryAt) }
     }
 
     func runTimers() {
@@ -194,12 +161,11 @@ extension EntryLoader {
         return id
     }
 
-    package func bodiesRead(_ id: UInt64, _ outcome: BodyRead.Outcome, now: Instant) {
-        shard.now = now
+    package func bodiesRead(_ id: UInt64, _ outcome: BodyRead.Outcome) {
         guard let pending = bodyReads.removeValue(forKey: id) else { return }
         budget.readFinished(bytes: pending.reservedBytes)
         for (location, layout) in outcome.layouts where layout.count > 1 {
-            layouts.insert(layout, for: .init(location), now: now)
+            layouts.insert(layout, for: .init(location), now: shard.now)
         }
         pending.done(id, outcome.bodies)
     }

@@ -4,15 +4,6 @@ import Primitives
 import Raft
 import Topology
 
-protocol EpochStarterHost: ShardContext {
-    var identity: PeerIdentity { get }
-    var clusterMembers: [NodeID] { get }
-    var random: SeededRandom { get set }
-    var rollbacks: RollbackDetector { get }
-    var lossRecovery: LossRecovery { get }
-    var states: NodeStates { get }
-}
-
 /// Starts the next epoch after `warren recover`; see the page "Lost disks". It runs on the main shard.
 ///
 /// A recovered node replicates nothing until it is in a new epoch. The recovered node with the lowest ID starts the
@@ -22,17 +13,18 @@ package final class EpochStarter {
     /// How long to wait for absent nodes before a majority that includes an intact voter continues without them.
     private static let absenceDelay = Interval.seconds(3)
 
-    private unowned let shard: any EpochStarterHost
+    private unowned let shard: Shard
     private var reports: [NodeID: StartHistoryMessage] = [:]
     /// The nodes that were seen running during this wait. They are awaited even if down, as they may be restarting.
     private var seenNodes: Set<NodeID> = []
     private var lastReportAt = Instant.zero
     private(set) var nextDeadline = Instant.distantFuture
 
-    init(_ shard: any EpochStarterHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     func enter(_ epoch: ClusterEpoch, awaitingNext: Bool = false) {
-        (shard.epoch, reports, seenNodes) = (epoch, [:], [])
+        shard.enterEpoch(epoch)
+        (reports, seenNodes) = ([:], [])
         shard.trustEnforcer.report(awaitingNext ? .recoveryOrdered : .epochEntered)
         nextDeadline = awaitingNext ? shard.now : .distantFuture
         shard.lossRecovery.enter(epoch)

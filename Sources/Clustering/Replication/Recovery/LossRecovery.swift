@@ -2,18 +2,6 @@ import Primitives
 import Raft
 import Topology
 
-protocol LossRecoveryHost: ShardContext {
-    var isMetadataCurrent: Bool { get }
-    var clusterMembers: [NodeID] { get }
-    var directoryID: StoreID { get }
-    var lifecycle: ReplicaLifecycle { get }
-    var planted: BugSwitch<ShardBug> { get }
-
-    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
-    func registeredDirectory(of node: NodeID) -> StoreID?
-    func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
-}
-
 /// Makes the most up-to-date log lead each group after a forced recovery; see `GroupLosses` and `EpochStarter`.
 ///
 /// A recovered replica may have an outdated member list, or may have forgotten what it acknowledged. It could then help
@@ -22,7 +10,7 @@ package final class LossRecovery {
     /// How often peers are asked again for their log ends while an election waits, as they may have removed a replica.
     private static let reportInterval = Interval.seconds(2)
 
-    private unowned let shard: any LossRecoveryHost
+    private unowned let shard: Shard
     /// The permanently lost data directories and their nodes, according to the local replicas' stored metadata.
     private var lostDirectories: [StoreID: NodeID] = [:]
     /// The last index and term of each peer's logs.
@@ -37,7 +25,7 @@ package final class LossRecovery {
     /// Where the local metadata log ended when this process started.
     private var initialMetadataEnd: LogEnd?
 
-    init(_ shard: any LossRecoveryHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     // MARK: Lost directories
 
@@ -84,7 +72,7 @@ package final class LossRecovery {
         guard shard.isMain, !lostDirectories.isEmpty, shard.isMetadataCurrent else { return }
         for node in unreportedLosses {
             guard let directoryID = shard.registeredDirectory(of: node) else { continue }
-            _ = shard.propose(.replaceStore(node, directoryID, by: directoryID.awaited), now: shard.now)
+            shard.metadataProposer.propose(.replaceStore(node, directoryID, by: directoryID.awaited))
         }
     }
 
@@ -123,9 +111,9 @@ package final class LossRecovery {
         let voters = replica.descriptor.members.count {
             $0.role == .voter && epoch.initialMember(on: $0.directoryID) != nil
         }
-        replica.raft.eligibility.mayLeadAsLearner =
+        replica.permitLeadingAsLearner(
             replica.group.rawValue < epoch.range.idFloor && replica.raft.lastIndex > .zero && voters >= replica.quorum
-            && replica.term(at: replica.raft.commit) ?? .zero < epoch.range.termFloor
+                && replica.term(at: replica.raft.commit) ?? .zero < epoch.range.termFloor)
         return replica.raft.canCampaign
     }
 
@@ -217,7 +205,7 @@ package final class LossRecovery {
             guard askedAt[peer].map({ shard.now - $0 >= Self.reportInterval }) ?? true else { continue }
             askedAt[peer] = shard.now
             if shard.isMain {
-                shard.peers.outboxes[peer]?.outbox.append(.logEndsRequest, group: .topology) { _ in }
+                shard.peers.send(.logEndsRequest, group: .topology, to: peer) { _ in }
             } else {
                 shard.requests.append(.logEnds)
             }
@@ -230,7 +218,7 @@ package final class LossRecovery {
     func sendLogEnds(to peer: NodeID) {
         // The workers may not have heard of the epoch yet.
         let allLogEnds = shard.workers.fromAll { $0.lossRecovery.ownLogEnds(in: epoch) }.flatMap(\.self)
-        shard.peers.outboxes[peer]?.outbox.append(.logEnds, group: .topology, sizeHint: 25 * allLogEnds.count) {
+        shard.peers.send(.logEnds, group: .topology, to: peer, sizeHint: 25 * allLogEnds.count) {
             writer in
             for (group, end) in allLogEnds {
                 writer.write(group.rawValue)

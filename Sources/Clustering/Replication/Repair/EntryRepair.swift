@@ -1,25 +1,6 @@
 package import LogStore
-package import Primitives
+import Primitives
 import Raft
-
-protocol EntryRepairHost: ShardContext {
-    var groups: [GroupID] { get }
-    var snapshotTaker: SnapshotTaker { get }
-    var snapshotSender: SnapshotSender { get }
-    var campaigns: CampaignScheduler { get }
-    var balancer: LeadershipBalancer { get }
-    var lifecycle: ReplicaLifecycle { get }
-    var entryLoader: EntryLoader { get }
-    var verifier: DirectoryVerifier { get }
-
-    func isReachable(_ node: NodeID, of replica: Replica) -> Bool
-    func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool
-    func isMajorityUp(_ replica: Replica) -> Bool
-    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
-    func eligibilityChanged(_ replica: Replica)
-    func writeReplicaMetadata(_ replica: Replica)
-    func release(_ location: EntryLocation)
-}
 
 /// Counts of the log damage that one replication thread has found and repaired since it started.
 package struct RepairTotals: Hashable, Sendable {
@@ -47,7 +28,7 @@ package final class EntryRepair {
     /// A damaged leader steps down after this time: its followers may need an entry that it cannot read.
     private static let damagedLeaderTimeout = Interval.seconds(1)
 
-    private unowned let shard: any EntryRepairHost
+    private unowned let shard: Shard
     private var scrub = Scrub()
     package private(set) var totals = RepairTotals()
     package var nodeTotals: RepairTotals {
@@ -58,7 +39,7 @@ package final class EntryRepair {
         }
     }
 
-    init(_ shard: any EntryRepairHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     // MARK: Finding damage
 
@@ -87,16 +68,15 @@ package final class EntryRepair {
         // A replica that cannot apply a damaged entry cannot serve clients, so it leads only as a last resort.
         if location.index > replica.applied && !replica.peers.isEmpty && !replica.raft.eligibility.mayLeadDamaged {
             if replica.raft.mayLeadNow { replica.damaged.blocksLeading = true }
-            replica.raft.forbidLeading()
-            if replica.isLeader { shard.step(replica) { $0.quorumLost(into: &$1) } }
+            replica.forbidLeading()
+            if replica.isLeader { shard.stepDown(replica) }
         }
         requestEntries(replica)
     }
 
     /// Handles the damage that the background checksum scan found in an old segment. These reports and the log's write
     /// completions must be delivered in the order in which they occurred.
-    package func scrubbed(_ report: ScrubReport, now: Instant) {
-        shard.now = now
+    package func scrubbed(_ report: ScrubReport) {
         shard.workers.enqueue(.scrubbed(report))
         for location in report.entries { noteDamage(at: location) }
         for record in report.records {
@@ -165,8 +145,8 @@ package final class EntryRepair {
         replica.damaged.requestCount += 1
         let requestedEntries = replica.damaged.first(Self.requestLimit)
         let peer = linkedPeers[replica.damaged.requestCount % linkedPeers.count]
-        shard.peers.outboxes[peer]?.outbox.append(
-            .repairRequest, group: replica.group, sizeHint: 16 * requestedEntries.count
+        shard.peers.send(
+            .repairRequest, group: replica.group, to: peer, sizeHint: 16 * requestedEntries.count
         ) {
             writer in
             for (index, term) in requestedEntries {
@@ -219,9 +199,9 @@ package final class EntryRepair {
         guard replica.damaged.blocksLeading else { return }
         replica.damaged.blocksLeading = false
         stopLeadingDamaged(replica)
-        if !replica.verification.isWaiting { replica.raft.permit(voting: false, leading: true) }
+        if !replica.verification.isWaiting { replica.permit(voting: false, leading: true) }
         shard.eligibilityChanged(replica)
-        if replica.knownLeader == nil && replica.election.campaignAt == nil { shard.campaigns.scheduleFirst(replica) }
+        shard.campaigns.seekLeader(replica)
     }
 
     // MARK: Answering other members
@@ -262,7 +242,7 @@ package final class EntryRepair {
     func requestedEntriesRead(_ result: Result<[Entry], EntryReadFailure>, _ replica: Replica, to node: NodeID) {
         guard case .success(let entries) = result else { return }
         let size = entries.reduce(64) { $0 + $1.bytes.count }
-        shard.peers.outboxes[node]?.outbox.append(.repair, group: replica.group, sizeHint: size) { writer in
+        shard.peers.send(.repair, group: replica.group, to: node, sizeHint: size) { writer in
             for entry in entries { writer.write(entry.bytes) }
         }
     }
@@ -282,19 +262,19 @@ package final class EntryRepair {
         let since = replica.damaged.leaderlessSince ?? shard.now
         replica.damaged.leaderlessSince = since
         guard shard.now - since >= Self.damagedLeaderDelay, !replica.raft.eligibility.mayLeadDamaged else { return }
-        replica.raft.eligibility.mayLeadDamaged = true
+        replica.permitLeadingDamaged(true)
         shard.campaigns.schedule(replica, campaignAfter: .zero)
     }
 
     func stopLeadingDamaged(_ replica: Replica) {
-        replica.raft.eligibility.mayLeadDamaged = false
+        replica.permitLeadingDamaged(false)
         replica.damaged.leaderlessSince = nil
     }
 
     private func transferLeadership(of replica: Replica, _ leadership: Leadership) {
         guard replica.raft.eligibility.mayLeadDamaged else { return }
         guard shard.now - leadership.since < Self.damagedLeaderTimeout else {
-            return shard.step(replica) { $0.quorumLost(into: &$1) }
+            return shard.stepDown(replica)
         }
         // A follower may take over even if it is still applying its log: it may only be waiting for entries to commit.
         let caughtUpVoter = replica.raft.configuration.voters.first { voter in

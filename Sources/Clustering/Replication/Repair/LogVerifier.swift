@@ -2,37 +2,6 @@ import LogStore
 import Primitives
 import Raft
 
-protocol LogVerifierHost: ShardContext {
-    var readiness: ReplicaReadiness { get }
-
-    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
-    func eligibilityChanged(_ replica: Replica)
-    func writeReplicaMetadata(_ replica: Replica)
-}
-
-/// The part of a replica's log that cannot be trusted after a crash or damage, and the progress of verifying it.
-struct LogVerification {
-    /// The part of the log that may have missing or stale entries. Persisted in `ReplicaMetadata`.
-    fileprivate(set) var unverified = UnverifiedLogRange.none
-    /// Whether a leader's confirmation of the possibly damaged log will lift the replica's ban on voting and leading.
-    fileprivate(set) var isWaiting = false
-    /// The latest term in which the replica can have received the entries that may now be missing or stale.
-    fileprivate var term = Term.zero
-    fileprivate var since = Instant.zero
-
-    init() {}
-
-    init(_ unverified: UnverifiedLogRange, isResolvable: Bool, term: Term, now: Instant) {
-        self.unverified = unverified
-        self.isWaiting = unverified != .none && isResolvable
-        self.term = term
-        self.since = now
-    }
-
-    /// Makes a damaged replica's ban on voting or leading stay in force even after it has caught up with a leader.
-    mutating func stopWaiting() { isWaiting = false }
-}
-
 /// Lets a replica vote and lead again once its log, left in doubt by a crash or disk damage, matches a leader's.
 final class LogVerifier {
     /// A replica that may have lost entries forces an election, to regain its vote, after its group idles this long.
@@ -40,18 +9,17 @@ final class LogVerifier {
     /// In a busy group, how long a replica that may have lost entries waits to force an election and regain its vote.
     private static let busyDelay = Interval.seconds(10)
 
-    private unowned let shard: any LogVerifierHost
+    private unowned let shard: Shard
 
-    init(_ shard: any LogVerifierHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     /// Records that a snapshot transfer is about to write entries up to `index`. After a crash, recovery could not tell
     /// them from the replica's own entries, so it must distrust that part of the log.
     func noteTransfer(through index: LogIndex, _ replica: Replica) {
         invariant(replica.reception.isActive, "only a snapshot transfer writes entries out of log order")
-        replica.verification.term = replica.raft.term
-        guard replica.unverified.transferredThrough < index else { return }
-        replica.verification.unverified.transferredThrough = index
-        shard.writeReplicaMetadata(replica)
+        if replica.verification.noteTransfer(through: index, in: replica.raft.term) {
+            shard.writeReplicaMetadata(replica)
+        }
     }
 
     /// Trusts a replica's log again after a crash or damage left a range of it in doubt, in any of three cases.
@@ -70,13 +38,13 @@ final class LogVerifier {
             // Truncate stale entries on disk beyond the log's end, or the next startup would take them as part of it.
             shard.output.records.append(.truncate(group: replica.group, from: replica.raft.lastIndex.next))
         }
-        replica.verification.unverified = .none
+        replica.verification.trustLog()
         shard.writeReplicaMetadata(replica)
         guard replica.verification.isWaiting else { return }
         invariant(shard.trust.mayVote, "catching up never restores the vote of a rolled-back data directory")
-        replica.verification.isWaiting = false
+        replica.verification.stopWaiting()
         replica.damaged.blocksLeading = !replica.damaged.isEmpty
-        replica.raft.permit(voting: true, leading: !replica.damaged.blocksLeading)
+        replica.permit(voting: true, leading: !replica.damaged.blocksLeading)
         shard.readiness.voteRegained(replica.group)
         shard.eligibilityChanged(replica)
     }
@@ -92,7 +60,7 @@ final class LogVerifier {
         let isOverdue = replica.raft.isNearlyCaughtUp && shard.now - replica.verification.since >= Self.busyDelay
         guard isGroupIdle || isOverdue, !replica.reception.isActive else { return }
         replica.election.lastActivity = shard.now
-        replica.verification.since = shard.now
+        replica.verification.restartWait(now: shard.now)
         shard.step(replica) { $0.renewTerm(into: &$1) }
     }
 

@@ -18,7 +18,8 @@ final class Replica {
     /// This replica's node and data directory as a group member. The current configuration may not include it.
     let identity: GroupDescriptor.Member
     private var node: NodeID { identity.node }
-    var raft: RaftCore
+    /// A change that has results goes through `Shard.step`, which performs them. The others are methods here.
+    private(set) var raft: RaftCore
     /// The state machine; nil if the snapshot on disk was unreadable, until a leader sends another.
     var machine: (any HostedMachine)?
     let stateType: any GroupState.Type
@@ -160,6 +161,10 @@ final class Replica {
         guard isLeader else { return raft.lastIndex }
         return peers.reduce(raft.lastIndex) { min($0, match(of: $1)) }
     }
+    var hasUncommitted: Bool { inPlace(&raft) { $0.hasUncommitted } }
+    var hasDeferredAppends: Bool { inPlace(&raft) { $0.hasDeferredAppends } }
+    var hasNewConfiguration: Bool { configurationIndex != inPlace(&raft) { $0.configurationIndex } }
+
     func term(at index: LogIndex) -> Term? { inPlace(&raft) { $0.term(at: index) } }
     /// Leader only: the last index known to be durable at a follower.
     func match(of node: NodeID) -> LogIndex { raft.progress(of: node)?.match ?? .zero }
@@ -168,7 +173,36 @@ final class Replica {
         tail[index] ?? readBuffers[purpose]?[index]
     }
 
+    // MARK: Changing the Raft core
+
+    /// Only `Shard.step` calls this, because the results in `ready` must be performed before the next step.
+    @inline(__always)
+    func step(into ready: inout RaftReady, _ body: (inout RaftCore, inout RaftReady) -> Void) { body(&raft, &ready) }
+
+    func proposeEntry(to recipients: RaftCore.Recipients, into ready: inout RaftReady) -> LogIndex? {
+        raft.recipients = recipients
+        return raft.propose(count: 1, into: &ready)
+    }
+
+    func proposeConfiguration(_ next: GroupDescriptor, into ready: inout RaftReady) -> LogIndex? {
+        try? raft.proposeConfiguration(configuration(of: next), into: &ready)
+    }
+
+    func peerRestarted(_ peer: NodeID, isSameDirectory: Bool = true) {
+        raft.peerRestarted(peer, isSameDirectory: isSameDirectory)
+    }
+    func abortTransfer() { raft.abortTransfer() }
+    func compact(through index: LogIndex) { raft.compact(through: index) }
+    func forbidVoting() { raft.forbidVoting() }
+    func forbidLeading() { raft.forbidLeading() }
+    func permit(voting: Bool, leading: Bool) { raft.permit(voting: voting, leading: leading) }
+    func permitLeadingDamaged(_ isPermitted: Bool) { raft.eligibility.mayLeadDamaged = isPermitted }
+    func permitLeadingAsLearner(_ isPermitted: Bool) { raft.eligibility.mayLeadAsLearner = isPermitted }
+    func reportLogEndInVotes(_ isReported: Bool) { raft.reportsLogEnd = isReported }
+
     #if TEST_HOOKS
+        func plant(_ bug: RaftBug) { raft.planted.activeBug = bug }
+
         /// Returns the first broken invariant between the replica's parts; nil if all hold. Call it between ticks.
         func checkInvariants() -> String? {
             if (leadership != nil) != isLeader { return "the leader's state exists exactly on a leader" }

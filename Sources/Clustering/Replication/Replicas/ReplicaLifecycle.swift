@@ -1,36 +1,11 @@
 package import LogStore
-package import Primitives
+import Primitives
 import Raft
 import Topology
 
-protocol ReplicaLifecycleHost: ShardContext {
-    var incarnation: Incarnation { get }
-    var directoryID: StoreID { get }
-    var groups: [GroupID] { get }
-    var random: SeededRandom { get set }
-    var barriers: DurabilityBarriers { get set }
-    var topologyApplied: LogIndex { get }
-    var isMetadataCurrent: Bool { get }
-    var initialMembers: [GroupDescriptor.Member] { get }
-    var readiness: ReplicaReadiness { get }
-    var repair: EntryRepair { get }
-    var lossRecovery: LossRecovery { get }
-    var campaigns: CampaignScheduler { get }
-    var leaders: LeaderDirectory { get }
-
-    func stateType(of kind: GroupKind) -> (any GroupState.Type)?
-    func eligibilityChanged(_ replica: Replica)
-    func write(_ record: LogRecord, of replica: Replica)
-    func writeReplicaMetadata(_ replica: Replica)
-    func release(_ location: EntryLocation)
-    func restoreMachine(_ state: any GroupState, at index: LogIndex, into replica: Replica)
-    func addReplica(_ replica: Replica)
-    func removeReplica(_ group: GroupID, at index: LogIndex)
-}
-
 /// Restores the replicas that the data directory holds, and creates and deletes replicas as the metadata requires.
 package final class ReplicaLifecycle {
-    private unowned let shard: any ReplicaLifecycleHost
+    private unowned let shard: Shard
     /// False if the data directory has lost records. They may have included any group's vote, so no replica may vote.
     let mayVote: Bool
     /// Groups that a committed command has removed from this data directory. Replaying their creation has no effect.
@@ -42,7 +17,7 @@ package final class ReplicaLifecycle {
     package private(set) var recovery: RecoveryStatistics
     private var memberLists = SharedMemberLists()
 
-    init(_ shard: any ReplicaLifecycleHost, _ recovered: RecoveredDirectory) {
+    init(_ shard: Shard, _ recovered: RecoveredDirectory) {
         self.shard = shard
         mayVote = recovered.mayVote
         removedGroups = Set(recovered.removedGroups)
@@ -291,8 +266,7 @@ package final class ReplicaLifecycle {
     }
 
     /// Switches to the durable copies that log compaction has made of entries, and releases the originals.
-    package func relocated(_ relocations: [Relocation], now: Instant) {
-        shard.now = now
+    package func relocated(_ relocations: [Relocation]) {
         shard.workers.enqueue(.relocated(relocations))
         for relocation in relocations where shard.hosts(relocation.from.group) {
             let from = relocation.from

@@ -24,7 +24,7 @@ struct DirectoryWaitMonitor {
         let (disk, thread) = (node.disk, node.io.fileThread)
         thread.runIfActive(eventLoop: node.eventLoop) { try disk.linkCount(of: VouchRequest.fileName) }
             .assumeIsolatedUnsafeUnchecked().whenSuccess { _ in
-                let answer = node.shard.verifier.vouch(now: .now)
+                let answer = node.shard.at(.now).verifier.vouch()
                 node.setNeedsFlush()
                 thread.submit { _ in try? disk.rename(VouchRequest.fileName, to: answer.rawValue) }
             }

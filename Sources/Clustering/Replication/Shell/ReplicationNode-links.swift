@@ -22,7 +22,7 @@ extension ReplicationNode {
         let endpoint = PeerEndpoint(node: node, address: address)
         guard !configuration.peers.contains(endpoint) else { return }
         configuration.peers = configuration.peers.filter { $0.node != node } + [endpoint]
-        shard.peers.haveChanged = true
+        shard.peers.setNeedsNewLinks()
         setNeedsFlush()
     }
 

@@ -23,7 +23,7 @@ extension ReplicationNode {
     }
 
     private func requestTransfers() {
-        shard.balancer.handOver(now: .now)
+        shard.at(.now).balancer.handOver()
         driver.flush()
     }
 
@@ -44,13 +44,13 @@ extension ReplicationNode {
 
     /// Lets the node lead groups again, during or after `handOver`.
     package func revive() {
-        shard.balancer.revive(now: .now)
+        shard.at(.now).balancer.revive()
         setNeedsFlush()
     }
 
     /// Asks the peers to transfer back the groups that this node should lead, as they do after it restarts.
     package func reclaimLeaderships() {
-        shard.balancer.reclaimLeaderships(now: .now)
+        shard.at(.now).balancer.reclaimLeaderships()
         setNeedsFlush()
     }
 

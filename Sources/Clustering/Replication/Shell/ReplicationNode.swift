@@ -72,7 +72,8 @@ package final class ReplicationNode {
         isLost = shard.initialMembers.isEmpty && !recovered.isFresh
         precondition(workerLoops.count == shard.layout.workers)
         let nodeReference = UncheckedReference(self)
-        shard.workers.start(recovered) { worker in
+        shard.workers.start(recovered) {
+            let worker = WorkerShard($0)
             let thread = WorkerLoop(worker, on: workerLoops[workers.count], io: io) { report in
                 eventLoop.execute { nodeReference.value.handle(report) }
             }

@@ -26,19 +26,19 @@ struct ShardIO: Sendable {
         for request in output.reads {
             if let bodies = request.bodies {
                 reader.submit(bodies: bodies) { [id = request.id] outcome in
-                    answer { $0.entryLoader.bodiesRead(id, outcome, now: .now) }
+                    answer { $0.at(.now).entryLoader.bodiesRead(id, outcome) }
                 }
                 continue
             }
             reader.submit(request.locations) { results in
                 let result = ReadRequest.readablePrefix(of: results)
-                answer { $0.entryLoader.readCompleted(request.id, result, now: .now) }
+                answer { $0.readCompleted(request.id, result, now: .now) }
             }
         }
         for work in output.snapshotWork {
             snapshotThread.submit { _ in
                 let result = work.run()
-                answer { $0.snapshotJobs.finished(work.id, result, now: .now) }
+                answer { $0.at(.now).snapshotJobs.finished(work.id, result) }
             }
         }
     }

@@ -1,8 +1,4 @@
-package import Primitives
-
-protocol LogBudgetHost: ShardContext {
-    var snapshotTaker: SnapshotTaker { get }
-}
+import Primitives
 
 /// Determines when a replica's reclaimable log space is estimated again.
 struct LogEstimate {
@@ -15,7 +11,7 @@ struct LogEstimate {
 ///
 /// Finding out which entries a replica still needs is slow. After a change, its whole log is therefore assumed to be
 /// obsolete. The true amount is measured only when the total of these estimates exceeds the budget.
-package final class LogBudget {
+final class LogBudget {
     /// The bytes that an entry costs beyond its own size: its index data on disk, and its location in memory.
     private static let entryOverhead = 128
     /// A snapshot that frees fewer bytes than this is not worth writing.
@@ -29,19 +25,19 @@ package final class LogBudget {
     /// A replica that cannot take a snapshot is not examined again for this long.
     private static let retryDelay = Interval.milliseconds(100)
 
-    private unowned let shard: any LogBudgetHost
+    private unowned let shard: ShardContext
+    private unowned let taker: SnapshotTaker
     private var releasableBytes = ReleasableBytes()
     private(set) var hasDiskAlarm = false
     /// Set from when obsolete log bytes exceed the budget until they fall to three quarters of it. Without this
     /// hysteresis, idle replicas could fill the budget, and a busy one would take a snapshot at every check.
     private var isReleasing = false
 
-    init(_ shard: any LogBudgetHost) { self.shard = shard }
+    init(_ shard: ShardContext, taker: SnapshotTaker) {
+        (self.shard, self.taker) = (shard, taker)
+    }
 
-    /// Tells all shards that the node's disk alarm was raised or cleared. The shard has to be flushed afterwards.
-    package func setDiskAlarm(_ isRaised: Bool, now: Instant) {
-        shard.now = now
-        shard.workers.enqueue(.task { $0.logBudget.setDiskAlarm(isRaised, now: $0.now) })
+    func setDiskAlarm(_ isRaised: Bool) {
         hasDiskAlarm = isRaised
         requestSweep()
     }
@@ -84,14 +80,14 @@ package final class LogBudget {
     /// records the measured amount.
     private func snapshotIfWorthwhile(_ replica: Replica, estimate: Int) {
         guard replica.applied > replica.locations.base else { return }
-        guard shard.snapshotTaker.canTake(replica), let state = replica.machine?.state else {
+        guard taker.canTake(replica), let state = replica.machine?.state else {
             replica.snapshots.estimate = LogEstimate(notBefore: shard.now + Self.retryDelay)
             return shard.scheduleSweep(replica)
         }
         let live = state.liveIndices
         let neededBytes = replica.locations.byteCount(in: live + replica.unappliedRange, overhead: Self.entryOverhead)
         let gain = Self.size(of: replica) - neededBytes - Self.minimumGain - state.approximateSnapshotSize
-        if 2 * gain >= estimate { return shard.snapshotTaker.take(replica, state, live: live) }
+        if 2 * gain >= estimate { return taker.take(replica, state, live: live) }
         releasableBytes.set(gain, for: replica.group)
         // Measuring the reclaimable space takes longer in a long log, so wait longer before measuring it again.
         let pause = min(Interval.microseconds(100 * UInt64(replica.locations.count)), .seconds(2))

@@ -2,67 +2,11 @@ import LogStore
 import Primitives
 import Raft
 
-protocol SnapshotReceiverHost: ShardContext {
-    var barriers: DurabilityBarriers { get set }
-    var readiness: ReplicaReadiness { get }
-    var snapshotTaker: SnapshotTaker { get }
-    var snapshotJobs: SnapshotJobs { get }
-    var repair: EntryRepair { get }
-    var logVerifier: LogVerifier { get }
-    var startHistories: StartHistoryExchange { get }
-    var campaigns: CampaignScheduler { get }
-
-    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
-    func receive(_ message: RaftMessage, _ entries: [Entry], _ replica: Replica, from node: NodeID)
-    func configurationChanged(_ replica: Replica)
-    func writeReplicaMetadata(_ replica: Replica)
-    func awaitDisk(_ replica: Replica)
-    func release(_ locations: [EntryLocation])
-    func evictUnneededEntries(_ replica: Replica)
-    func dropCachedEntries(of replica: Replica)
-    func service(for kind: GroupKind) -> (any MachineService)?
-    func restoreMachine(_ state: any GroupState, at index: LogIndex, into replica: Replica)
-}
-
-struct SnapshotReception {
-    private var storage = BoxedOptional<IncomingSnapshot>()
-    fileprivate var snapshot: IncomingSnapshot? {
-        get { storage.value }
-        _modify { yield &storage.value }
-    }
-
-    var isActive: Bool { !storage.isEmpty }
-    /// Whether the snapshot is complete, and the record that makes it current is being written.
-    var isInstalling: Bool { isActive && snapshot?.install != nil }
-
-    /// Holds back an append until the snapshot's installation has finished.
-    mutating func hold(_ message: RaftMessage, _ entries: [Entry], from node: NodeID) {
-        snapshot?.install?.hold(message, entries, from: node)
-    }
-
-    /// Records a durable entry if it belongs to the snapshot, and returns whether it does.
-    mutating func claim(_ location: EntryLocation) -> Bool { isActive && snapshot?.append(location) ?? false }
-
-    func needs(_ location: EntryLocation) -> Bool { snapshot?.needs(location) ?? false }
-
-    mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
-        snapshot?.move(location, to: copy) ?? false
-    }
-
-    /// Describes the installation in progress, if any, for the replica's stored metadata (`ReplicaMetadata`).
-    func pendingInstallation(initialDescriptor: GroupDescriptor) -> ReplicaMetadata.Installation? {
-        guard let snapshot, snapshot.install != nil else { return nil }
-        return ReplicaMetadata.Installation(
-            snapshot: snapshot.name.index, index: snapshot.configuration?.index ?? .zero,
-            descriptor: snapshot.configuration?.descriptor ?? initialDescriptor)
-    }
-}
-
 /// Fetches the snapshot that a leader offers, and installs it in place of a replica's log and state.
 final class SnapshotReceiver {
-    private unowned let shard: any SnapshotReceiverHost
+    private unowned let shard: Shard
 
-    init(_ shard: any SnapshotReceiverHost) { self.shard = shard }
+    init(_ shard: Shard) { self.shard = shard }
 
     // MARK: Fetching
 
@@ -90,7 +34,7 @@ final class SnapshotReceiver {
             if let old = replica.reception.snapshot?.received {
                 shard.release(old.filter { incoming.received.position(of: $0) == nil })
             }
-            replica.reception.snapshot = incoming
+            replica.reception.begin(incoming)
         }
         requestPart(replica, from: node)
     }
@@ -118,7 +62,7 @@ final class SnapshotReceiver {
             return
         }
         let message = SnapshotMessage.request(incoming.name, after: incoming.through, offset: incoming.stateByteCount)
-        shard.peers.outboxes[node]?.outbox.append(.snapshot, group: replica.group, sizeHint: 64) {
+        shard.peers.send(.snapshot, group: replica.group, to: node, sizeHint: 64) {
             message.encode(into: &$0)
         }
     }
@@ -144,7 +88,7 @@ final class SnapshotReceiver {
             writing[entry.index] = entry.term
         }
         if !entries.isEmpty { shard.logVerifier.noteTransfer(through: name.index, replica) }
-        replica.reception.snapshot?.writing = (through, writing)
+        replica.reception.beginPart(through: through, writing)
         for entry in entries {
             shard.barriers.add(entryBytes: entry.bytes.count)
             shard.output.records.append(.entry(entry))
@@ -161,22 +105,14 @@ final class SnapshotReceiver {
         finishPart(replica)
     }
 
-    private func finishPart(_ replica: Replica) {
-        guard let writing = replica.reception.snapshot?.writing else { return }
-        invariant(
-            replica.reception.snapshot.map { $0.through < writing.through } ?? false,
-            "each stored part advances the transfer")
-        replica.reception.snapshot?.through = writing.through
-        replica.reception.snapshot?.writing = nil
-        resume(replica)
-    }
+    private func finishPart(_ replica: Replica) { if replica.reception.finishPart() { resume(replica) } }
 
     func receiveChunk(_ bytes: Bytes, _ name: SnapshotID, offset: Int, _ replica: Replica, from node: NodeID) {
         guard let incoming = replica.reception.snapshot, incoming.name == name, incoming.isOpen,
             incoming.through == name.index, offset == incoming.stateByteCount, !bytes.isEmpty,
             bytes.count <= incoming.byteCount - offset, node == replica.knownLeader
         else { return }
-        replica.reception.snapshot?.append(bytes)
+        replica.reception.append(bytes)
         if offset + bytes.count == incoming.byteCount {
             decode(replica, name, from: node)
         } else {
@@ -186,14 +122,19 @@ final class SnapshotReceiver {
 
     private func decode(_ replica: Replica, _ name: SnapshotID, from node: NodeID) {
         guard let state = replica.reception.snapshot?.state else { return }
-        replica.reception.snapshot?.isDecoding = true
-        shard.snapshotJobs.start(
-            .decode(state, as: replica.stateType, at: name.index), size: state.count,
-            for: .install(name, from: node, leaderTerm: replica.raft.term), replica)
+        replica.reception.beginDecoding()
+        let (work, term) = (SnapshotWork.Kind.decode(state, as: replica.stateType, at: name.index), replica.raft.term)
+        shard.snapshotJobs.start(work, size: state.count, for: replica) { [unowned self] replica, result in
+            switch result.kind {
+            case .decoded(let state): prepareToInstall(state, name, replica, from: node, leaderTerm: term)
+            case .unreadable(let reason): refuse(name, replica, from: node, reason: reason)
+            case .encoded: preconditionFailure("not the result of the work")
+            }
+        }
     }
 
     /// Abandons a snapshot transfer whose state cannot be decoded.
-    func refuse(_ name: SnapshotID, _ replica: Replica, from node: NodeID, reason: String) {
+    private func refuse(_ name: SnapshotID, _ replica: Replica, from node: NodeID, reason: String) {
         guard let incoming = replica.reception.snapshot, incoming.name == name, incoming.isDecoding else { return }
         shard.output.events.append(.snapshotRefused(replica.group, from: node, reason))
         abandon(replica)
@@ -209,8 +150,7 @@ final class SnapshotReceiver {
 
     /// Abandons the snapshot transfer and releases the entries received so far.
     func abandon(_ replica: Replica) {
-        guard let incoming = replica.reception.snapshot else { return }
-        replica.reception.snapshot = nil
+        guard let incoming = replica.reception.end() else { return }
         shard.release(incoming.received)
         shard.logVerifier.resolveIfPossible(replica)
     }
@@ -218,7 +158,7 @@ final class SnapshotReceiver {
     // MARK: Installing
 
     /// Installs a decoded snapshot once the state machine's service has fetched the files that it refers to.
-    func prepareToInstall(
+    private func prepareToInstall(
         _ state: any GroupState, _ name: SnapshotID, _ replica: Replica, from node: NodeID, leaderTerm: Term
     ) {
         guard let service = shard.service(for: replica.initialDescriptor.kind) else {
@@ -238,7 +178,7 @@ final class SnapshotReceiver {
     private func install(
         _ state: any GroupState, _ name: SnapshotID, _ replica: Replica, from node: NodeID, leaderTerm: Term
     ) {
-        guard var incoming = replica.reception.snapshot, incoming.name == name, incoming.isDecoding else { return }
+        guard let incoming = replica.reception.snapshot, incoming.name == name, incoming.isDecoding else { return }
         // The received snapshot is obsolete if the local log was compacted up to its index during the transfer.
         guard name.index > replica.locations.base else { return abandon(replica) }
         invariant(
@@ -247,10 +187,8 @@ final class SnapshotReceiver {
         let live = liveEntries(of: incoming, replica)
         let keepsSuffix = replica.raft.keepsSuffix(afterSnapshotAt: name.index, term: name.term)
         if !keepsSuffix { shard.output.records.append(.truncate(group: replica.group, from: name.index.next)) }
-        incoming.install = SnapshotInstall(
-            leader: node, leaderTerm: leaderTerm, state: state, live: live, keepsSuffix: keepsSuffix)
-        incoming.isDecoding = false
-        replica.reception.snapshot = incoming
+        replica.reception.beginInstalling(
+            SnapshotInstall(leader: node, leaderTerm: leaderTerm, state: state, live: live, keepsSuffix: keepsSuffix))
         // The configuration at the snapshot's index must be on disk before the snapshot is.
         if incoming.configuration != nil || !replica.descriptors.isEmpty { shard.writeReplicaMetadata(replica) }
         // The old log may conflict with the leader's snapshot. Tell crash recovery never to fall back on that log.
@@ -315,7 +253,7 @@ final class SnapshotReceiver {
                 from: install.leader, into: &$1)
         }
         // Schedule a campaign again, because any that fell due during the snapshot's installation was skipped.
-        if replica.knownLeader == nil && replica.election.campaignAt == nil { shard.campaigns.scheduleFirst(replica) }
+        shard.campaigns.seekLeader(replica)
         finishIgnoredInstall(of: name, replica)
         for held in install.held { shard.receive(held.message, held.entries, replica, from: held.from) }
     }
@@ -326,7 +264,7 @@ final class SnapshotReceiver {
         if replica.isStuck(before: name.index), name.index > replica.locations.base {
             // Disk damage keeps the replica from applying its own log, so its state machine needs the snapshot.
             completeInstallation(replica)
-            replica.raft.compact(through: name.index)
+            replica.compact(through: name.index)
         } else {
             // The state machine can reach the snapshot's index from its own log.
             abandon(replica)
@@ -340,7 +278,7 @@ final class SnapshotReceiver {
         invariant(
             index > replica.applied || replica.raft.planted(.appliesUncommitted),
             "a snapshot never moves the state machine backwards")
-        replica.reception.snapshot = nil
+        _ = replica.reception.end()
         adoptConfiguration(of: incoming, keepsSuffix: install.keepsSuffix, replica)
         shard.release(
             replica.locations.install(through: index, live: install.live, keepsSuffix: install.keepsSuffix)

@@ -2,15 +2,6 @@ import LogStore
 import Primitives
 import Raft
 
-protocol SnapshotSenderHost: ShardContext {
-    var snapshotJobs: SnapshotJobs { get }
-    var repair: EntryRepair { get }
-    var entryLoader: EntryLoader { get }
-    var catchUps: CatchUpScheduler { get }
-
-    func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool
-}
-
 struct SnapshotTransmission {
     private var storage = BoxedOptional<OutgoingSnapshot>()
     fileprivate var snapshot: OutgoingSnapshot? {
@@ -30,25 +21,19 @@ final class SnapshotSender {
     /// The maximum size of a snapshot part in bytes, unless a single entry is larger.
     private static let partSize = 1 << 20
 
-    private unowned let shard: any SnapshotSenderHost
+    private unowned let shard: ShardContext
+    private let jobs: SnapshotJobs
+    private let loader: EntryLoader
 
-    init(_ shard: any SnapshotSenderHost) { self.shard = shard }
-
-    /// Whether a snapshot transfer is under way. Abandons one that has timed out.
-    func isSending(_ replica: Replica) -> Bool {
-        guard let outgoing = replica.leadership?.transmission.snapshot else { return false }
-        // The snapshot transfer's timeout applies only while the leader is waiting for the followers.
-        if outgoing.state == nil || !outgoing.requested.isEmpty { return true }
-        if shard.now - outgoing.lastProgress < OutgoingSnapshot.timeout { return true }
-        replica.leadership?.transmission.snapshot = nil
-        return false
+    init(_ shard: ShardContext, jobs: SnapshotJobs, loader: EntryLoader) {
+        (self.shard, self.jobs, self.loader) = (shard, jobs, loader)
     }
 
     /// Offers a snapshot to a follower. A new leader does so before it has committed anything, because it may need that
     /// follower to commit.
     func offer(_ replica: Replica, to node: NodeID) {
         guard replica.isLeader, shard.replicatesTo(node, replica) else { return }
-        if !isSending(replica) {
+        if !replica.isSendingSnapshot(at: shard.now) {
             // The snapshot is taken at the applied index, which must be durable and not before the start of the log.
             guard replica.applied < replica.locations.end, replica.applied >= replica.locations.base,
                 let term = replica.raft.term(at: replica.applied), let state = replica.machine?.state
@@ -58,7 +43,7 @@ final class SnapshotSender {
             replica.leadership?.transmission.snapshot = OutgoingSnapshot(
                 name: name, live: state.liveIndices, configuration: offeredConfiguration(of: replica, at: name.index),
                 lastProgress: shard.now)
-            shard.snapshotJobs.start(.encode(state), size: state.approximateSnapshotSize, for: .offer(name), replica)
+            jobs.encode(state, of: replica) { [unowned self] in stateEncoded($0, name, $1) }
         }
         guard let outgoing = replica.leadership?.transmission.snapshot else { return }
         guard let state = outgoing.state else {
@@ -78,7 +63,7 @@ final class SnapshotSender {
         return GroupConfiguration(index: indexed.index, descriptor: descriptor)
     }
 
-    func stateEncoded(_ replica: Replica, _ name: SnapshotID, _ state: Bytes?) {
+    private func stateEncoded(_ replica: Replica, _ name: SnapshotID, _ state: Bytes?) {
         guard let outgoing = replica.leadership?.transmission.snapshot, outgoing.name == name, outgoing.state == nil
         else { return }
         guard let state else {
@@ -91,19 +76,21 @@ final class SnapshotSender {
         for node in replica.peers where outgoing.waiting.contains(node) { offer(replica, to: node) }
     }
 
-    /// Queues a follower's request for a part of the snapshot, subject to flow control (`CatchUpWindow`).
-    func partRequested(_ replica: Replica, _ name: SnapshotID, after: LogIndex, offset: Int, to node: NodeID) {
-        guard replica.isLeader, isSending(replica), let outgoing = replica.leadership?.transmission.snapshot,
+    /// Records a follower's request for a part of the snapshot. Returns whether it now waits for `CatchUpScheduler`.
+    func partRequested(_ replica: Replica, _ name: SnapshotID, after: LogIndex, offset: Int, to node: NodeID) -> Bool {
+        guard replica.isLeader, replica.isSendingSnapshot(at: shard.now),
+            let outgoing = replica.leadership?.transmission.snapshot,
             outgoing.name == name, outgoing.state != nil
-        else { return }
+        else { return false }
         replica.leadership?.transmission.snapshot?.asked(by: node, after: after, offset: offset, now: shard.now)
         replica.followers.unansweredSince[node] = nil
         shard.activate(replica)
         let position = OutgoingSnapshot.PartStart(after: after, offset: offset)
-        guard outgoing.reading[node] == nil, !outgoing.wasJustSent(position, to: node, now: shard.now) else { return }
+        guard outgoing.reading[node] == nil, !outgoing.wasJustSent(position, to: node, now: shard.now) else {
+            return false
+        }
         replica.leadership?.transmission.snapshot?.requested[node] = position
-        // A request for a part of the snapshot acknowledges the previous part, which frees its flow-control credit.
-        shard.catchUps.enqueue(replica, of: node, from: .zero)
+        return true
     }
 
     /// Reads or sends the part that a follower has requested, if there is one.
@@ -117,7 +104,7 @@ final class SnapshotSender {
         invariant(outgoing.reading[node] == nil, "each follower has at most one snapshot part being read")
         let locations = livePart(of: outgoing, in: replica, after: position.after)
         guard locations.isEmpty else {
-            let id = shard.entryLoader.request(
+            let id = loader.request(
                 locations, of: replica.group, for: .snapshot(to: node, after: position.after))
             replica.leadership?.transmission.snapshot?.reading[node] = id
             replica.leadership?.transmission.snapshot?.noteSent(position, to: node, now: shard.now)
@@ -152,36 +139,50 @@ final class SnapshotSender {
         return locations
     }
 
-    func partRead(
-        _ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, _ replica: Replica, to node: NodeID,
-        after: LogIndex
-    ) {
+    /// Ends the read of a part, and returns its snapshot; nil if the part is no longer wanted.
+    func endRead(_ id: UInt64, _ replica: Replica, for node: NodeID) -> SnapshotID? {
         guard replica.isLeader, let outgoing = replica.leadership?.transmission.snapshot, outgoing.reading[node] == id
-        else { return }
+        else { return nil }
         replica.leadership?.transmission.snapshot?.reading[node] = nil
-        // After a failed read, the follower requests the snapshot part again.
-        if case .failure(.damaged(let location)) = result {
-            shard.repair.noteDamage(replica, location)
-            // If only the outgoing snapshot still needs the damaged entry, no member may have a copy to repair it from.
-            // Offer a snapshot of the current state instead.
-            if replica.isLeader && !replica.refersTo(location.index) {
-                replica.leadership?.transmission.snapshot = nil
-                offer(replica, to: node)
-            }
-        }
-        guard case .success(let entries) = result, let last = entries.last else {
-            shard.catchUps.release(replica.group, of: node)
+        return outgoing.name
+    }
+
+    /// If only the outgoing snapshot still needs a damaged entry, no member may have a copy to repair it from. Offers a
+    /// snapshot of the current state instead.
+    func avoidDamagedEntry(at index: LogIndex, _ replica: Replica, for node: NodeID) {
+        guard replica.isLeader && !replica.refersTo(index) else { return }
+        replica.leadership?.transmission.snapshot = nil
+        offer(replica, to: node)
+    }
+
+    /// Returns false if the part is empty, because its read has failed. The follower then requests it again.
+    func sendPart(_ entries: [Entry], of name: SnapshotID, after: LogIndex, _ replica: Replica, to node: NodeID) -> Bool
+    {
+        guard let last = entries.last else {
             replica.leadership?.transmission.snapshot?.partLost(node)
-            return
+            return false
         }
         send(
-            .entries(outgoing.name, after: after, through: last.index, entries), to: node, of: replica,
+            .entries(name, after: after, through: last.index, entries), to: node, of: replica,
             sizeHint: entries.reduce(64) { $0 + $1.bytes.count })
+        return true
     }
 
     private func send(_ message: SnapshotMessage, to node: NodeID, of replica: Replica, sizeHint: Int = 64) {
-        shard.peers.outboxes[node]?.outbox.append(.snapshot, group: replica.group, sizeHint: sizeHint) {
+        shard.peers.send(.snapshot, group: replica.group, to: node, sizeHint: sizeHint) {
             message.encode(into: &$0)
         }
+    }
+}
+
+extension Replica {
+    /// Whether a snapshot transfer is under way. Abandons one that has timed out.
+    func isSendingSnapshot(at now: Instant) -> Bool {
+        guard let outgoing = leadership?.transmission.snapshot else { return false }
+        // The snapshot transfer's timeout applies only while the leader is waiting for the followers.
+        if outgoing.state == nil || !outgoing.requested.isEmpty { return true }
+        if now - outgoing.lastProgress < OutgoingSnapshot.timeout { return true }
+        leadership?.transmission.snapshot = nil
+        return false
     }
 }

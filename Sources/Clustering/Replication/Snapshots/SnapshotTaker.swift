@@ -2,20 +2,9 @@ import LogStore
 import Primitives
 import Raft
 
-protocol SnapshotTakerHost: ShardContext {
-    var barriers: DurabilityBarriers { get set }
-    var logBudget: LogBudget { get }
-    var snapshotJobs: SnapshotJobs { get }
-    var snapshotSender: SnapshotSender { get }
-
-    func flushDeferred(_ replica: Replica)
-    func release(_ locations: [EntryLocation])
-    func evictUnneededEntries(_ replica: Replica)
-}
-
 /// A replica's state for taking its own snapshots: the policy, and the snapshot that is being written.
 struct LocalSnapshotState {
-    fileprivate struct Pending {
+    struct Pending {
         var index: LogIndex
         var term: Term
         var live: [ClosedRange<LogIndex>]
@@ -45,9 +34,13 @@ final class SnapshotTaker {
     /// The maximum number of snapshot bytes in one record.
     private static let chunkSize = 256 << 10
 
-    private unowned let shard: any SnapshotTakerHost
+    private unowned let shard: ShardContext
+    private let jobs: SnapshotJobs
+    private(set) lazy var budget = LogBudget(shard, taker: self)
 
-    init(_ shard: any SnapshotTakerHost) { self.shard = shard }
+    init(_ shard: ShardContext, jobs: SnapshotJobs) {
+        (self.shard, self.jobs) = (shard, jobs)
+    }
 
     /// Takes a snapshot if it frees enough of the log or shortens the next restart enough.
     func takeIfWorthwhile(_ replica: Replica) {
@@ -109,7 +102,7 @@ final class SnapshotTaker {
     /// Whether a snapshot can be taken now: none is being written or transferred, and no reader needs the old entries.
     func canTake(_ replica: Replica) -> Bool {
         replica.applied > replica.locations.base && !replica.snapshots.isWriting
-            && !replica.reception.isActive && !shard.snapshotSender.isSending(replica)
+            && !replica.reception.isActive && !replica.isSendingSnapshot(at: shard.now)
             && replica.machine?.pinsLog() != true
             && replica.machine?.state.isUnderstood ?? false
     }
@@ -119,16 +112,16 @@ final class SnapshotTaker {
         invariant(!replica.reception.isActive, "no local snapshot begins while a leader's is being received")
         guard let term = replica.raft.term(at: replica.applied) else { return }
         replica.snapshots.writing = LocalSnapshotState.Pending(index: replica.applied, term: term, live: live)
-        shard.logBudget.forget(replica.group)
+        budget.forget(replica.group)
         let index = replica.applied
         replica.machine?.persist { [weak self, weak replica] in
             guard let self, let replica, shard.replicas[replica.group] === replica else { return }
-            shard.snapshotJobs.start(.encode(state), size: state.approximateSnapshotSize, for: .own(index), replica)
+            jobs.encode(state, of: replica) { [unowned self] in stateEncoded($0, at: index, $1) }
         }
     }
 
     /// Writes the replica's own snapshot, unless a leader's snapshot began to arrive while the state was being encoded.
-    func stateEncoded(_ replica: Replica, at index: LogIndex, _ state: Bytes?) {
+    private func stateEncoded(_ replica: Replica, at index: LogIndex, _ state: Bytes?) {
         guard let snapshot = replica.snapshots.writing, snapshot.index == index else { return }
         guard let state, !replica.reception.isActive, index >= replica.locations.base else {
             replica.snapshots.writing = nil
@@ -166,18 +159,19 @@ final class SnapshotTaker {
         shard.output.records.append(.snapshotCurrent(mark))
     }
 
-    func snapshotDurable(_ replica: Replica) {
-        guard let snapshot = replica.snapshots.writing else { return }
-        replica.snapshots.writing = nil
+    /// Ends the writing of a snapshot that is durable. Returns it if the log can now be compacted.
+    func takeDurable(_ replica: Replica) -> LocalSnapshotState.Pending? {
+        guard let snapshot = replica.snapshots.writing.take() else { return nil }
         replica.snapshots.isDamaged = false
-        guard snapshot.index > replica.locations.base else { return }
-        // Send the deferred appends first: after compaction, a follower could get these entries only with a snapshot.
-        if replica.raft.hasDeferredAppends { shard.flushDeferred(replica) }
+        return snapshot.index > replica.locations.base ? snapshot : nil
+    }
+
+    func compact(_ replica: Replica, through snapshot: LocalSnapshotState.Pending) {
         invariant(snapshot.index <= replica.applied, "compaction drops only applied entries")
         invariant(
             replica.raft.baseIndex == replica.locations.base, "Raft and the disk locations are compacted together")
         shard.release(replica.locations.compact(through: snapshot.index, live: snapshot.live))
-        replica.raft.compact(through: snapshot.index)
+        replica.compact(through: snapshot.index)
         shard.evictUnneededEntries(replica)
         replica.snapshots.policy.taken(byteCount: replica.locations.byteCount)
         shard.output.events.append(.snapshotTaken(replica.group, snapshot.index))

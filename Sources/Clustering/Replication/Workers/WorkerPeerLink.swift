@@ -11,10 +11,6 @@ struct PeerLinkMarks: Equatable, Sendable {
     var sent: UInt64 = 0
     var received: UInt64 = 0
 
-    static func write(_ mark: UInt64, to outbox: inout PeerOutbox) {
-        outbox.append(.mark, group: .topology) { $0.write(mark) }
-    }
-
     static func decode(_ content: Bytes) throws(DecodingFailure) -> UInt64 {
         try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
@@ -68,7 +64,7 @@ struct WorkerPeerLink {
         guard announcedMark < marks.sent else { return nil }
         announcedMark = marks.sent
         var outbox = PeerOutbox()
-        PeerLinkMarks.write(announcedMark, to: &outbox)
+        outbox.append(.mark, group: .topology) { $0.write(announcedMark) }
         return outbox.take().first
     }
 

@@ -35,12 +35,12 @@ package final class WorkerShard {
     private var lastRequestedID: UInt64 = 0
     private var lastCompletedID: UInt64 = 0
 
-    init(_ shard: Shard) { self.shard = shard }
+    package init(_ shard: Shard) { self.shard = shard }
 
     // MARK: From the main shard
 
     package func handle(_ batch: WorkerBatch, now: Instant) {
-        shard.now = now
+        shard.advance(to: now)
         if let mainState = batch.mainState { shard.adopt(mainState) }
         for step in batch.steps { MetadataEffects(shard).follow(step) }
         for input in batch.inputs { handle(input, now: now) }
@@ -56,7 +56,7 @@ package final class WorkerShard {
             if peerLinks[peer]?.route != nil { changedRoutes.append((peer, nil)) }
             connectedMemberCount = nil
             peerLinks[peer] = number.map { WorkerPeerLink(number: $0, route: route) }
-            _ = shard.peers.outboxes[peer]?.outbox.take()
+            _ = shard.peers.takePayloads(for: peer)
         case .peerLinkUp(let identity, let level): shard.peerLinkUp(identity, knowing: level, now: now)
         case .peerLinkDown(let peer): shard.peerLinkDown(peer, now: now)
         case .connectionWanted(let peer): openConnection(to: peer)
@@ -68,15 +68,13 @@ package final class WorkerShard {
                 bytes <= (peerLinks[peer]?.relayedBytes ?? bytes), "relay credit belongs to the current peer link")
             peerLinks[peer]?.relayedBytes -= bytes
             updateBackpressure(peer)
-        case .nodeUp(let peer, let incarnation): shard.nodeUp(peer, incarnation, now: now)
-        case .nodeSuspected(let peer, let hasEnded): shard.nodeSuspected(peer, hasEnded: hasEnded, now: now)
+        case .liveness(let verdict): shard.livenessChanged(verdict, now: now)
         case .nodeEnded(let peer): shard.nodeEnded(peer)
-        case .nodeStalled(let time): shard.nodeStalled(for: time, now: now)
         case .peerDistrusted(let peer): shard.distrust(peer)
-        case .handOver: shard.balancer.handOver(now: now)
-        case .revive: shard.balancer.revive(now: now)
+        case .handOver: shard.balancer.handOver()
+        case .revive: shard.balancer.revive()
         case .clock(let peer, let wall, let sequence):
-            shard.clock.receive(wall, sequence: sequence, from: peer, now: now)
+            shard.receive(clock: wall, sequence: sequence, from: peer, now: now)
         case .digestsDiffer(let peer): shard.leaders.compareGroups(with: peer)
         case .message(let kind, let content, let group, let peer):
             do throws(DecodingFailure) {
@@ -90,8 +88,8 @@ package final class WorkerShard {
             lastCompletedID = id
         case .isLive(let locations, let requestID):
             livenessReplies.append(.live(shard.lifecycle.isLive(locations), requestID: requestID))
-        case .relocated(let relocations): shard.lifecycle.relocated(relocations, now: now)
-        case .scrubbed(let report): shard.repair.scrubbed(report, now: now)
+        case .relocated(let relocations): shard.lifecycle.relocated(relocations)
+        case .scrubbed(let report): shard.repair.scrubbed(report)
         case .task(let task): task(shard)
         }
     }
@@ -128,7 +126,7 @@ package final class WorkerShard {
     package func receive(_ payload: Bytes, over route: PeerRoute, now: Instant) {
         let peer = route.peer.node
         guard peerLinks[peer]?.route == route else { return }
-        shard.now = now
+        shard.advance(to: now)
         guard peerLinks[peer]?.add(payload) ?? false else { return reset(peer, .overflow) }
         receiveWaiting(from: peer)
     }
@@ -147,7 +145,7 @@ package final class WorkerShard {
     package func setBackedUp(_ route: PeerRoute, _ isBackedUp: Bool, now: Instant) -> Bool {
         let peer = route.peer.node
         guard let link = peerLinks[peer], link.route == route, link.isBackedUp != isBackedUp else { return false }
-        shard.now = now
+        shard.advance(to: now)
         peerLinks[peer]?.isBackedUp = isBackedUp
         shard.requests.append(.backedUp(peer, isBackedUp, link: link.number))
         updateBackpressure(peer)

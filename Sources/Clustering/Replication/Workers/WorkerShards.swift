@@ -57,7 +57,7 @@ package final class WorkerShards {
     /// Creates the workers from the recovered node log. It must be called right after the main shard was created.
     ///
     /// - Parameter port: gives a worker its thread, which must not run before the first batch is posted.
-    package func start(_ recovered: RecoveredDirectory, port: (WorkerShard) -> any WorkerPort) {
+    package func start(_ recovered: RecoveredDirectory, port: (Shard) -> any WorkerPort) {
         let workers = batches.indices.map { Shard(worker: $0 + 1, of: shard, recovered: recovered) }
         for worker in workers { shard.lossRecovery.addLosses(of: worker.lossRecovery) }
         for worker in workers {
@@ -66,7 +66,7 @@ package final class WorkerShards {
             leaders.add(worker.groups)
             if worker.readiness.isRejoining { shard.readiness.beginRejoining() }
         }
-        ports = workers.map { port(WorkerShard($0)) }
+        ports = workers.map(port)
     }
 
     // MARK: Synchronous access
@@ -101,12 +101,11 @@ package final class WorkerShards {
     }
 
     /// Runs a task on a shard: at once on the calling shard, or after this tick on a worker. A flush follows.
-    package func run(on number: Int, now: Instant, _ task: @escaping @Sendable (Shard) -> Void) {
-        shard.now = now
+    package func run(on number: Int, _ task: @escaping @Sendable (Shard) -> Void) {
         if number == shard.number { task(shard) } else { enqueue(.task(task), to: number) }
     }
 
-    /// Runs a task on the shard of a group, like `run(on:now:_:)`.
+    /// Runs a task on the shard of a group, like `run(on:_:)`.
     ///
     /// - Parameter commands: the size of the commands that the task sends, and their receiver.
     package func run(
@@ -204,11 +203,11 @@ package final class WorkerShards {
     /// own connections, so that the peer handles their messages after the main shard's.
     func writeMarks() {
         for peer in shard.peerNodes {
-            guard let link = peerLinks[peer], link.isDirect, let box = shard.peers.outboxes[peer],
-                box.outbox.hasShardMessages || link.marks.sent == 0
+            guard let link = peerLinks[peer], link.isDirect,
+                shard.peers.hasShardMessages(for: peer) || link.marks.sent == 0
             else { continue }
             peerLinks[peer]?.marks.sent += 1
-            PeerLinkMarks.write(link.marks.sent + 1, to: &box.outbox)
+            shard.peers.send(.mark, group: .topology, to: peer) { $0.write(link.marks.sent + 1) }
         }
     }
 
@@ -216,7 +215,7 @@ package final class WorkerShards {
     /// sending its messages, so that the workers' records and messages come later.
     package func post(after output: ShardOutput) {
         guard !isEmpty else { return }
-        let currentState = MainShardState(of: shard)
+        let currentState = shard.stateForWorkers
         let changedState = currentState == mainState ? nil : currentState
         mainState = currentState
         let concernsAllWorkers = changedState != nil || hasNewMarks || !output.topologySteps.isEmpty
@@ -242,8 +241,7 @@ package final class WorkerShards {
     /// Handles a worker's report. The main shard has to be flushed afterwards.
     ///
     /// - Parameter frame: the last durable frame of the node log, which a vote in the report may depend on.
-    package func handle(_ report: WorkerReport, frame: UInt64, now: Instant) -> WorkerEffects {
-        shard.now = now
+    package func handle(_ report: WorkerReport, frame: UInt64) -> WorkerEffects {
         invariant(report.shard >= 1 && report.shard <= ports.count, "a report comes from one of this node's workers")
         var effects = WorkerEffects(output: report.output)
         leaders.apply(report.output, on: shard.node, shard.topology)
@@ -256,7 +254,7 @@ package final class WorkerShards {
 
     private func handle(_ request: WorkerRequest, of worker: Int, frame: UInt64, _ effects: inout WorkerEffects) {
         switch request {
-        case .propose(let command, let mayDefer): _ = shard.metadataProposer.propose(command, mayDefer: mayDefer)
+        case .propose(let command, let mayDefer): shard.metadataProposer.propose(command, mayDefer: mayDefer)
         case .startHistories(let needs, let id):
             shard.startHistories.noteDurable(frame: frame)
             shard.startHistories.handleRequest(needs)

@@ -17,7 +17,7 @@ struct ActiveGroups {
     /// Returns the groups to examine, ascending.
     mutating func select(in shard: Shard, after output: ShardOutput) -> [GroupID] {
         let groups =
-            ticks.isMultiple(of: ActiveGroups.fullPassInterval) ? shard.replicaGroups : groupsTouched(by: output)
+            ticks.isMultiple(of: ActiveGroups.fullPassInterval) ? shard.groups : groupsTouched(by: output)
         ticks += 1
         groupsWithUnapplied = groups.filter { shard.replicaState(of: $0).map { $0.applied < $0.lastIndex } ?? false }
         return groups

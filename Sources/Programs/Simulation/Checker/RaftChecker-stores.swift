@@ -78,7 +78,7 @@ extension RaftChecker {
                 restarts[leader.node]?[worker.shard.number, default: []].append(process)
             }
             guard !leader.shard.directories.isRetired(process.directoryID, of: process.node) else { continue }
-            for group in shard.replicaGroups {
+            for group in shard.groups {
                 guard let state = shard.replicaState(of: group), state.role == .leader else { continue }
                 let since = instances[StoredReplica(directoryID: process.directoryID, group: group)] ?? 0
                 let instance = ReplicaInstance(directoryID: process.directoryID, since: since)

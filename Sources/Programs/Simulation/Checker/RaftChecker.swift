@@ -156,7 +156,7 @@ final class RaftChecker: SimulationComponent {
         for event in output.events { observe(event, process) }
         let groups =
             plan.load.idleQueues < ActiveGroups.minimumIdleQueues
-            ? shard.replicaGroups
+            ? shard.groups
             : process.activeGroups[shard.number, default: ActiveGroups()].select(in: shard, after: output)
         for group in groups {
             // The replica of a transient queue commits without writing to disk.
@@ -165,7 +165,9 @@ final class RaftChecker: SimulationComponent {
             let before = seen.updateValue(state, forKey: replica)
             guard state != before else { continue }
             checkStateChange(process, state, from: before)
-            if let violation = shard.inspector.checkInvariants(of: group) ?? shard.queues.checkInvariants(of: group) {
+            if let violation = shard.inspector.checkInvariants(of: group)
+                ?? shard.queues.monitor.checkInvariants(of: group)
+            {
                 fail("internal state", "\(process.node), \(group): \(violation)")
             }
         }

@@ -41,7 +41,7 @@ struct SpaceCheck: SimulationComponent {
         let retiredFiles = files(names.filter(isLink)).subtracting(files(names.filter { !isLink($0) }))
         let keptBytes = retiredFiles.reduce(0) { $0 + process.disk.count(of: $1) }
         let streamBytes = process.replicaGroups.reduce(0) {
-            $0 + Int(process.shard(of: $1).queues.streamSummary(of: $1)?.diskBytes ?? 0)
+            $0 + Int(process.shard(of: $1).queues.monitor.streamSummary(of: $1)?.diskBytes ?? 0)
         }
         guard keptBytes * SharingPolicy().minPercentInUseDuringAlarm > streamBytes * 100 else { return nil }
         return "streams of \(streamBytes) bytes keep \(keptBytes) bytes of log segments"

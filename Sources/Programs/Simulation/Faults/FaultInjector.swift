@@ -124,7 +124,7 @@ final class FaultInjector: SimulationComponent {
             guard hasFaults else { return process.revive() }
             let balancer = process.shard.balancer
             guard balancer.ledGroups > 0 || !balancer.isDraining, attempts > 0 else { return exit(process) }
-            process.shard.balancer.handOver(now: now)
+            process.shard.at(now).balancer.handOver()
             process.setNeedsFlush()
             stop(process, attempts: attempts - 1)
         }

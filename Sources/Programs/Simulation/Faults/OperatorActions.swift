@@ -106,7 +106,7 @@ final class OperatorActions: SimulationComponent {
         guard let process else { return }
         simulation.trace.note(process.node, "drained", 0, 0)
         process.loop(after: .zero) { [self] in
-            process.shard.balancer.handOver(now: now)
+            process.shard.at(now).balancer.handOver()
             process.setNeedsFlush()
         }
         process.loop(after: .seconds(6)) { process.revive() }

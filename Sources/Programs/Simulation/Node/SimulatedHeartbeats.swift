@@ -1,4 +1,5 @@
 import LogStore
+import NodeTypes
 import PeerLink
 import Primitives
 import Replication

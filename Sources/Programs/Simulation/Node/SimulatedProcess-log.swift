@@ -88,7 +88,7 @@ extension SimulatedProcess {
                         return failed("cannot read: \(reason)")
                     }
                 }
-                answer(shard) { [unowned self] in shard.entryLoader.readCompleted(request.id, result, now: now) }
+                answer(shard) { [unowned self] in shard.readCompleted(request.id, result, now: now) }
             }
         }
     }
@@ -103,7 +103,7 @@ extension SimulatedProcess {
                 {
                     return failed("cannot read a body of \(location)")
                 }
-                answer(shard) { [unowned self] in shard.entryLoader.bodiesRead(id, outcome, now: now) }
+                answer(shard) { [unowned self] in shard.at(now).entryLoader.bodiesRead(id, outcome) }
             }
         }
     }
@@ -112,7 +112,7 @@ extension SimulatedProcess {
         thread(after: .microseconds(100 + random.next(below: 5_000))) { [unowned self] in
             let result = work.run()
             loop(after: .microseconds(5)) { [unowned self] in
-                answer(shard) { [unowned self] in shard.snapshotJobs.finished(work.id, result, now: now) }
+                answer(shard) { [unowned self] in shard.at(now).snapshotJobs.finished(work.id, result) }
             }
         }
     }

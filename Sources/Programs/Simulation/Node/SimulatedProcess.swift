@@ -95,7 +95,8 @@ final class SimulatedProcess {
         liveness = NodeLiveness(configuration: simulation.options.liveness, nodes: peers, now: now)
         bootstrap = DirectoryReport(members: shard.initialMembers).encoded()
         writer = SimulatedLogWriter(log, of: self)
-        shard.workers.start(recovered) { worker in
+        shard.workers.start(recovered) {
+            let worker = WorkerShard($0)
             workers.append(SimulatedWorker(worker, of: self, seed: self.random.next()))
             return workers[workers.count - 1]
         }
@@ -193,8 +194,8 @@ final class SimulatedProcess {
 
     /// Ends the draining of the node, as `NodeBroker` does at an operator's request.
     func revive() {
-        shard.balancer.revive(now: now)
-        shard.balancer.reclaimLeaderships(now: now)
+        shard.at(now).balancer.revive()
+        shard.at(now).balancer.reclaimLeaderships()
         setNeedsFlush()
     }
 
@@ -244,7 +245,7 @@ final class SimulatedProcess {
     /// What `warren vouch` does.
     @discardableResult func vouch() -> VouchRequest.Answer {
         defer { setNeedsFlush() }
-        return shard.verifier.vouch(now: now)
+        return shard.at(now).verifier.vouch()
     }
 }
 

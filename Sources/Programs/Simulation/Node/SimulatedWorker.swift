@@ -156,7 +156,7 @@ extension SimulatedProcess {
         shard(of: group).inspector.configurations(of: group)
     }
 
-    var replicaGroups: [GroupID] { workers.isEmpty ? shard.replicaGroups : shards.flatMap(\.replicaGroups).sorted() }
+    var replicaGroups: [GroupID] { workers.isEmpty ? shard.groups : shards.flatMap(\.groups).sorted() }
 
     /// Gives a shard the result of work that another thread has done for it.
     func answer(_ requester: Shard, _ input: @escaping () -> Void) {

@@ -142,7 +142,7 @@ struct WaitScenarios: SimulationComponent {
         case .kill: script.kill(node)
         case .pause: process.pause(for: .seconds(2))
         case .stop:
-            process.shard.balancer.handOver(now: now)
+            process.shard.at(now).balancer.handOver()
             process.setNeedsFlush()
             try script.wait("\(node) leads nothing") { process.shard.balancer.ledGroups == 0 }
             faults.exit(process)

@@ -51,7 +51,7 @@ final class SimulatedStreamFiles {
             process.simulation.coverage.add(.sharedSegmentCopy, after.copiedSegments - before.copiedSegments)
             pendingJobs.popFirst()
             process.loop(after: .microseconds(5)) { [unowned process] in
-                process.shard.workers.run(on: shard, now: process.now) {
+                process.shard.at(process.now).workers.run(on: shard) {
                     $0.queues.streams.finished(job.id, result, now: $0.now)
                 }
                 process.setNeedsFlush()

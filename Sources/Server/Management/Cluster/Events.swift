@@ -33,10 +33,10 @@ struct Events {
 
     fileprivate func list(after sequence: UInt64, _ principal: Principal) async throws -> JournalView {
         var (result, records) = try await view.read { broker in
-            let shard = broker.shard
+            let shard = broker.mainShard
             let result = JournalView(
                 node: Nodes.name(of: broker.nodeID, in: broker.topology), shard.journal,
-                leaderless: shard.campaigns.leaderlessGroups)
+                leaderless: shard.leaderlessGroups)
             return (result, shard.journal.records(after: sequence))
         }
         // One clock reading converts all monotonic times to wall time, which preserves the intervals between events.

@@ -32,7 +32,7 @@ struct FeatureFlags {
                 guard !broker.topology.isEnabled(feature) else { return }
                 throw HTTPError(
                     .badRequest,
-                    message: broker.shard.blockingReason(to: feature)
+                    message: broker.mainShard.blockingReason(to: feature)
                         ?? "all nodes support '\(name)'; it will be enabled shortly"
                 )
             }

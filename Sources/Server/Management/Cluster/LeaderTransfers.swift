@@ -75,10 +75,7 @@ struct TransferRequest: NodeRequest {
 
     func answer(_ view: NodeView) async throws -> Answer {
         try await view.read { broker in
-            let balancer = broker.shard.balancer
-            if let group { balancer.returnLeadership(of: GroupID(group), now: .now) }
-            for node in nodes { balancer.returnLeaderships(to: NodeID(node), now: .now) }
-            broker.replication.setNeedsFlush()
+            broker.returnLeaderships(of: group.map { GroupID($0) }, to: nodes.map { NodeID($0) })
             return Answer(node: broker.nodeID.rawValue, isDrained: broker.isDrained)
         }
     }

@@ -37,7 +37,7 @@ struct MembersRequest: NodeRequest {
         try await view.read { [group] broker in
             let group = GroupID(group)
             let stateAndBase = broker.withShard(of: group) {
-                ($0.replicaState(of: group), $0.inspector.base(of: group))
+                ($0.replicaState(of: group), $0.snapshotIndex(of: group))
             }
             guard case (let replica?, let base) = stateAndBase else { return nil }
             var member = MemberView(

@@ -50,7 +50,9 @@ struct Membership {
             let name = try context.part("name")
             try await view.propose { broker in
                 let node = try Membership.node(named: name, broker)
-                guard let directoryID = broker.shard.registeredDirectory(of: node) else { throw HTTPError(.notFound) }
+                guard let directoryID = broker.mainShard.registeredDirectory(of: node) else {
+                    throw HTTPError(.notFound)
+                }
                 return .forgetNode(node, directoryID)
             }.check()
             return Response(status: .noContent)
@@ -135,7 +137,7 @@ struct Membership {
     /// A node of the cluster by its name, with or without the host, or by its number.
     static func node(named name: String, _ broker: NodeBroker) throws -> NodeID {
         let topology = broker.topology
-        let found = broker.shard.clusterMembers.first {
+        let found = broker.members.first {
             Nodes.name(of: $0, in: topology).isNode(name) || "\($0.rawValue)" == name
         }
         guard let found else { throw HTTPError(.notFound, message: "there is no node '\(name)' in the cluster") }
@@ -269,7 +271,7 @@ struct Membership {
     private func rebalancer(of records: [QueueRecord], without excludedNodes: [NodeID]) async throws -> QueueRebalancer
     {
         let (nodes, zones) = try await view.read { broker in
-            let members = broker.shard.clusterMembers.filter { !excludedNodes.contains($0) }
+            let members = broker.members.filter { !excludedNodes.contains($0) }
             return (broker.loop?.declarer.eligibleNodes(among: members), broker.topology.zonesByNode)
         }
         guard let nodes, !nodes.live.isEmpty else { throw HTTPError(.badRequest, message: "no other node is up") }
@@ -283,7 +285,9 @@ struct Membership {
         // Wait briefly for a node that has just started, because it may restore its queues' quorum.
         let deadline = ContinuousClock.now + .seconds(1)
         while ContinuousClock.now < deadline,
-            try await view.read({ broker in broker.shard.peerNodes.contains(where: broker.shard.states.hasJustStarted) }
+            try await view.read({ broker in
+                broker.mainShard.peerNodes.contains(where: broker.mainShard.states.hasJustStarted)
+            }
             )
         {
             try await Task.sleep(for: .milliseconds(50))

@@ -87,7 +87,7 @@ extension NodeView {
     func reachablePeers() async throws -> [NodeID] {
         try await read { broker in
             broker.topology.nodes.map(\.id).filter {
-                $0 != broker.nodeID && broker.isUp($0) && !broker.shard.states.hasJustStarted($0)
+                $0 != broker.nodeID && broker.isUp($0) && !broker.mainShard.states.hasJustStarted($0)
             }
         }
     }

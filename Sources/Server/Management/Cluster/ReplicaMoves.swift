@@ -69,7 +69,7 @@ struct CopyingRequest: NodeRequest {
 
     func answer(_ view: NodeView) async throws -> Bool {
         try await view.read { [group] broker in
-            broker.shard.workers.fromAll { $0.groupsBeingCopied }.joined().contains {
+            broker.mapShards { $0.groupsBeingCopied }.joined().contains {
                 $0.rawValue == group ?? $0.rawValue
             }
         }

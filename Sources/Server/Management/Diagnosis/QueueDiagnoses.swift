@@ -324,7 +324,7 @@ extension QueueDiagnosisInput {
 extension NodeBroker {
     /// When this process last lost contact with a node, in seconds since 1970. Nil if its journal does not say.
     fileprivate func lastContactLoss(of node: NodeID) -> Int? {
-        let loss = replication.shard.journal.records(after: 0).last { $0.event.lostNode == node }
+        let loss = mainShard.journal.records(after: 0).last { $0.event.lostNode == node }
         return loss.map { Int(clusterMilliseconds(at: $0.at, WallClock()) / 1_000) }
     }
 }

@@ -173,14 +173,14 @@ struct HealthChecks {
     private func checkQuorum(for principal: Principal) async throws -> HealthCheckResult {
         let nodes = try await Nodes(view: view).list(within: HealthChecks.peerLinksTimeout)
         let topology = try await view.read { $0.topology }
-        let members = try await view.read { $0.shard.progress(of: .topology)?.members } ?? topology.nodes.map(\.id)
+        let members = try await view.read { $0.mainShard.progress(of: .topology)?.members } ?? topology.nodes.map(\.id)
         if members.count <= 1 {
             var verdict = HealthCheckResult()
             verdict.reason = "single node cluster"
             return verdict
         }
         let unlinked = nodes.unlinkedPeers
-        let groups = try await view.mapReplicas { $1.readiness.groupsThatNeedThisNode(among: $0, apart: unlinked) }
+        let groups = try await view.mapReplicas { $1.groupsThatNeedThisNode(among: $0, apart: unlinked) }
             .joined().sorted()
         var atRisk: [HealthCheckResult.Component] = []
         if groups.contains(.topology) { atRisk.append(.metadataStore) }

@@ -9,13 +9,13 @@ import Topology
 extension NodeBroker {
     /// The cluster's nodes, sorted. Configured members that have never registered are included.
     var clusterMembers: [NodeID] {
-        Set(topology.nodes.map(\.id) + (replication.shard.progress(of: .topology)?.members ?? [])).sorted()
+        Set(topology.nodes.map(\.id) + (mainShard.progress(of: .topology)?.members ?? [])).sorted()
     }
 
     /// The nodes that are meant to vote on the metadata.
-    var intendedVoters: [NodeID] { replication.shard.chosenVoters ?? clusterMembers }
+    var intendedVoters: [NodeID] { mainShard.chosenVoters ?? clusterMembers }
 
-    var metadataCriticalZones: [String] { topology.criticalZones(of: shard.metadataVoters) }
+    var metadataCriticalZones: [String] { topology.criticalZones(of: mainShard.metadataVoters) }
 
     /// Whether this node reaches a majority of the nodes that vote, counting itself.
     var isInMajority: Bool { topology.hasMajority(of: intendedVoters, where: reaches) }

@@ -23,18 +23,18 @@ package struct NotReadyReason: Hashable, Sendable {
 
     /// Returns nil if the node is ready. Maintenance mode is not considered here.
     init?(_ broker: NodeBroker) {
-        let shard = broker.shard
-        let hasSpecificReason = broker.isReady || shard.trustEnforcer.blockingReason != nil
-        guard let blockingReason = hasSpecificReason ? shard.readiness.serviceBlockingReason : .metadataBehind else {
+        let shard = broker.mainShard
+        let hasSpecificReason = broker.isReady || shard.isDirectoryBlocking
+        guard let blockingReason = hasSpecificReason ? shard.serviceBlockingReason : .metadataBehind else {
             return nil
         }
         func names(_ isIncluded: (NodeID) -> Bool) -> [String] {
             shard.peerNodes.filter(isIncluded).map { Nodes.name(of: $0, in: broker.topology) }
         }
         self.init(
-            blockingReason, unlinked: names { !shard.isLinked($0) },
-            silent: names { shard.isLinked($0) && !shard.isUp($0) })
-        waiting = names(shard.counts.waitingPeers.contains)
+            blockingReason, unlinked: names { !broker.isLinked($0) },
+            silent: names { broker.isLinked($0) && !broker.isUp($0) })
+        waiting = names(shard.waitingPeers.contains)
     }
 }
 

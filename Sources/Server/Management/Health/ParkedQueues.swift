@@ -1,5 +1,6 @@
 import Gateway
 import GatewayHost
+import NodeRuntime
 import Primitives
 import QueueHost
 import Replication
@@ -53,7 +54,7 @@ struct ParkedMessagesRequest: NodeRequest {
             let queues = shard.queues
             return queues.occupied(among: groups).compactMap { group -> Count? in
                 let messages = queues.parkedMessages(of: group)
-                guard messages > 0, shard.leader(of: group).node == shard.node else { return nil }
+                guard messages > 0, shard.leader(of: group) == shard.node else { return nil }
                 return Count(group: group.rawValue, messages: messages)
             }
         }.flatMap { $0 }

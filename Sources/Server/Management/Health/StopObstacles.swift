@@ -60,7 +60,7 @@ struct StopObstacles {
         let drained = others.filter(\.isDrained)
         let drainedIDs = Set(drained.compactMap { $0.id.map { NodeID($0) } })
         let unlinked = nodes.unlinkedPeers
-        let groups = try await view.mapReplicas { $1.readiness.groupsThatNeedThisNode(among: $0, apart: unlinked) }
+        let groups = try await view.mapReplicas { $1.groupsThatNeedThisNode(among: $0, apart: unlinked) }
         let obstacles = try await view.mapInTimeSlices(Array(groups.joined())) { group, broker in
             (group, StopObstacles.obstacle(of: group, without: drainedIDs, broker))
         }
@@ -90,7 +90,7 @@ struct StopObstacles {
         let leader: NodeID?
         if group == .topology {
             members = broker.topology.voters(among: broker.intendedVoters)
-            leader = broker.shard.topologyLeader
+            leader = broker.mainShard.topologyLeader
         } else {
             guard let queue = broker.topology.queue(group: group) else { return nil }
             members = queue.replicas.filter { !$0.isLeaving }.map(\.node)
@@ -99,7 +99,7 @@ struct StopObstacles {
         let others = members.filter { $0 != broker.nodeID }
         return StopBlockingReason(
             members: members.count, others: others.count,
-            connected: others.count { broker.shard.states[$0] == .serving && !drained.contains($0) },
+            connected: others.count { broker.mainShard.states[$0] == .serving && !drained.contains($0) },
             hasLeader: leader.map { broker.reaches($0) } ?? false)
     }
 }

@@ -1,4 +1,5 @@
 package import History
+import NodeTypes
 import PeerLink
 package import Primitives
 package import Replication

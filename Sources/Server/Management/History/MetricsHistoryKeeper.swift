@@ -52,7 +52,7 @@ actor MetricsHistoryKeeper {
         guard isOn else { return }
         let interval = ClusterHistory.interval * 1_000
         for round in UInt64(0)... {
-            let error = Int(try await view.read { $0.shard.clock.error })
+            let error = Int(try await view.read { $0.mainShard.clockError })
             // Correct for the clock error, so that all nodes report at the same moments.
             clockError = error
             let end = (now() / interval + 1) * interval
@@ -110,8 +110,8 @@ actor MetricsHistoryKeeper {
         var attemptsLeft = 0
         while true {
             let (records, topology, error) = try await view.read { [after = tracker.lastEvent] broker in
-                let shard = broker.shard
-                return (shard.journal.records(after: after), broker.topology, Int(shard.clock.error))
+                let shard = broker.mainShard
+                return (shard.journal.records(after: after), broker.topology, Int(shard.clockError))
             }
             let clock = WallClock()
             let newFailovers = tracker.process(
@@ -131,7 +131,7 @@ actor MetricsHistoryKeeper {
     /// between two regular reports.
     private func catchUp(_ view: NodeView) async throws {
         var pause = Duration.milliseconds(10)
-        while try await !view.read({ $0.shard.isMetadataCurrent }) {
+        while try await !view.read({ $0.mainShard.isMetadataCurrent }) {
             try await Task.sleep(for: pause)
             pause = min(pause + .milliseconds(1), MetricsHistoryKeeper.journalInterval)
         }

@@ -48,7 +48,7 @@ extension NodeView {
                     confirmTimes: loop.statistics.confirmTimes)
             ]
         }) { broker, loops in
-            let shard = broker.shard
+            let shard = broker.mainShard
             return NodeSample(
                 node: broker.nodeID, at: .now, startedAt: broker.replication.startedAt, topology: broker.topology,
                 isMetadataCurrent: shard.isMetadataCurrent, isInMajority: broker.isInMajority,
@@ -67,7 +67,7 @@ extension NodeView {
     /// For each shard, the queues that have changed and the idle ones whose turn it is.
     private func groupsToSample(in round: UInt64) async throws -> [[GroupID]] {
         let shards = try await read {
-            $0.shard.workers.fromAll { (changed: $0.queues.takeChangedQueues(), all: $0.replicaGroups) }
+            $0.mapShards { (changed: $0.queues.takeChangedQueues(), all: $0.groups) }
         }
         let rounds = max(NodeView.idleRounds, shards.reduce(0) { $0 + $1.all.count } / NodeView.idleReplicasPerRound)
         return shards.map { changed, all in

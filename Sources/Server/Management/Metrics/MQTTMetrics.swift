@@ -16,7 +16,7 @@ struct MQTTMetrics: Sendable {
                     broker.leader(of: group).node == broker.nodeID
                 else { return nil }
                 return broker.withShard(of: group) { shard in
-                    shard.mqttStores?.machine(of: group).map {
+                    shard.mqttStore(group).map {
                         (host.name, MQTTStoreSummary($0, listsShared: false), max(0, $0.freeBytes))
                     }
                 }

@@ -75,7 +75,7 @@ struct NodeMetricValues: Sendable {
     init(_ broker: NodeBroker, _ parts: [Part], faults: [ConfigurationFault]) {
         self.faults = faults
         let replication = broker.replication
-        let shard = replication.shard
+        let shard = broker.mainShard
         let topology = broker.topology
         name = Nodes.name(of: broker.nodeID, in: topology)
         cluster = broker.clusterName
@@ -89,10 +89,10 @@ struct NodeMetricValues: Sendable {
         writtenBytes = log.bytes
         failedWrites = broker.replication.disk.writeFailures.count
         directory = replication.configuration.directory
-        repairs = shard.repair.nodeTotals
+        repairs = shard.repairs
         var quorum = RemovalCounts()
         var classic = RemovalCounts()
-        for departures in shard.workers.fromAll(\.queues.departures) {
+        for departures in broker.mapShards(\.queues.departures) {
             quorum.add(departures.quorum, since: RemovalCounts())
             classic.add(departures.classic, since: RemovalCounts())
         }
@@ -101,9 +101,9 @@ struct NodeMetricValues: Sendable {
             (QueueType.classic.metricLabel, classic),
         ]
         shards = replication.configuration.shard.shards
-        clockError = shard.clock.error
-        leaderlessGroups = shard.campaigns.leaderlessGroups
-        directoryWait = replication.shard.verifier.wait
+        clockError = shard.clockError
+        leaderlessGroups = shard.leaderlessGroups
+        directoryWait = shard.directoryWait
         peers = replication.peerStatus.map { (Nodes.name(of: $0.endpoint.node, in: topology), $0) }
         protocols = broker.reportedProtocols { key in
             parts.contains { $0.clients[key].connections > 0 || $0.traffic[key] != MessageTraffic() }

@@ -81,7 +81,7 @@ struct Nodes {
     }
 
     private static func list(_ broker: NodeBroker) -> [NodeStatus] {
-        let leader = broker.shard.topologyLeader
+        let leader = broker.mainShard.topologyLeader
         let topology = broker.topology
         let (voters, peers) = (broker.intendedVoters, broker.replication.peerStatus)
         return broker.clusterMembers.map { id in
@@ -94,7 +94,7 @@ struct Nodes {
             status.management_address = record?.managementAddress ?? ""
             status.peer_address = record?.peerAddress ?? ""
             status.id = id.rawValue
-            status.state = broker.shard.states[id].rawValue
+            status.state = broker.mainShard.states[id].rawValue
             switch peers.first(where: { $0.endpoint.node == id })?.liveness {
             case .suspected(.diskStall): status.stalled = "disk"
             case .suspected(.loopStall): status.stalled = "event loop"
@@ -141,7 +141,7 @@ struct NodeStatsRequest: NodeRequest {
         let threads = ThreadCount()
         let setAsideDirectories = SetAsideData.directories(
             in: try await view.read { $0.replication.configuration.directory })
-        let lateReplicas = try await view.mapReplicas { $1.readiness.lateReplicas(among: $0) }.reduce(0, +)
+        let lateReplicas = try await view.mapReplicas { $1.lateReplicas(among: $0) }.reduce(0, +)
         return try await view.read(at: { [$0.clientTotals.connections] }) { broker, connections in
             let notReady = NotReadyReason(broker)
             let name = Nodes.name(of: broker.nodeID, in: broker.topology)
@@ -167,10 +167,10 @@ struct NodeStatsRequest: NodeRequest {
                 ownStatistics.process.rejoining = RejoinView(queues: progress.queues, whole: progress.whole)
             }
             ownStatistics.process.set_aside = setAsideDirectories
-            ownStatistics.process.voteless_copies = broker.shard.readiness.votelessReplicas
-            ownStatistics.process.reliable = broker.shard.readiness.isReliable
+            ownStatistics.process.voteless_copies = broker.mainShard.votelessReplicas
+            ownStatistics.process.reliable = broker.mainShard.isReliable
             ownStatistics.process.late_copies = lateReplicas
-            ownStatistics.process.clock_error = broker.shard.clock.error
+            ownStatistics.process.clock_error = broker.mainShard.clockError
             return ownStatistics
         }
     }

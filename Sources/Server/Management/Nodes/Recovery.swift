@@ -17,7 +17,7 @@ struct Recovery {
             let name = try context.part("name")
             try context.principal.checkMonitor()
             let source = try await view.read { broker in
-                let ownName = Nodes.name(of: broker.shard.node, in: broker.topology)
+                let ownName = Nodes.name(of: broker.mainShard.node, in: broker.topology)
                 guard name == ownName else {
                     throw HTTPError(.notFound, message: "this node is \(ownName); send the request to \(name) directly")
                 }
@@ -39,10 +39,10 @@ private struct RecoverySource: Sendable {
     init(_ broker: NodeBroker) {
         let replication = broker.replication
         topology = broker.topology
-        layout = replication.shard.layout
-        ledgers = replication.shard.workers.fromAll(\.lifecycle.recovery)
+        layout = broker.mainShard.layout
+        ledgers = broker.mapShards(\.recovery)
         opening = replication.opening
-        scrub = ScrubView(replication.scrubTotals, replication.shard.repair.nodeTotals)
+        scrub = ScrubView(replication.scrubTotals, broker.mainShard.repairs)
     }
 }
 

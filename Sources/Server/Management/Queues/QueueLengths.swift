@@ -46,8 +46,8 @@ extension NodeBroker {
 
     /// False if a search for queues without a leader is not worth its time.
     var mayHaveLeaderlessQueues: Bool {
-        shard.campaigns.mayLackLeaders || topology.returningStores.contains { !$0.queues.isEmpty }
-            || topology.nodes.contains { shard.states[$0.id] != .serving }
+        mainShard.mayLackLeaders || topology.returningStores.contains { !$0.queues.isEmpty }
+            || topology.nodes.contains { mainShard.states[$0.id] != .serving }
     }
 
     /// Whether the queue is so new that its replicas may not exist yet, although their nodes are up.

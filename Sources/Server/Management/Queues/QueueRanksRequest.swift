@@ -22,7 +22,7 @@ struct QueueRanksRequest: NodeRequest {
         var value: Double
     }
 
-    private typealias Statistic = @Sendable (GroupStatus, QueueService) -> Double
+    private typealias Statistic = @Sendable (GroupStatus, QueueMonitor) -> Double
 
     /// Returns nil unless all fields are numbers that are 0 for an empty, unused queue.
     init?(fields: [[String]], asker: NodeID) {

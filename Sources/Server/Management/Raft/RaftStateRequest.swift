@@ -28,7 +28,7 @@ struct ReplicaView: Codable {
     /// entries conflict. Entries that a snapshot has replaced are omitted.
     var entries: [Entry]
 
-    init?(of group: GroupID, in shard: Shard, name: (NodeID) -> String) {
+    init?(of group: GroupID, in shard: ShardView, name: (NodeID) -> String) {
         guard let state = shard.replicaState(of: group) else { return nil }
         let last = state.lastIndex.rawValue
         role = state.roleName
@@ -40,8 +40,8 @@ struct ReplicaView: Codable {
         durable_index = state.durable.rawValue
         commit_index = state.commit.rawValue
         applied_index = state.applied.rawValue
-        snapshot_index = shard.inspector.base(of: group).rawValue
-        func termAt(_ index: UInt64) -> UInt64? { shard.inspector.term(of: group, at: LogIndex(index))?.rawValue }
+        snapshot_index = shard.snapshotIndex(of: group).rawValue
+        func termAt(_ index: UInt64) -> UInt64? { shard.term(of: group, at: LogIndex(index))?.rawValue }
         let termBoundary = UInt64((0..<Int(last)).partitioningIndex { termAt(UInt64($0) + 1) == termAt(last) })
         let tail = last - min(last, ReplicaView.entryLimit) + 1..<last + 1
         let indices = [termBoundary, termBoundary + 1].filter { $0 > 0 && $0 < tail.lowerBound } + tail
@@ -103,10 +103,10 @@ struct RaftStateRequest: NodeRequest {
     }
 
     private func read(_ broker: NodeBroker) -> Reading {
-        let main = broker.shard
+        let main = broker.mainShard
         let topology = broker.topology
         let group = GroupID(group)
-        func records(of group: GroupID?, in shard: Shard) -> [ElectionJournal.Record] {
+        func records(of group: GroupID?, in shard: ShardView) -> [ElectionJournal.Record] {
             shard.elections.records(
                 of: group, within: seconds.map { .seconds(UInt64($0)) }, now: .now, limit: min(steps, Self.stepLimit))
         }
@@ -116,8 +116,8 @@ struct RaftStateRequest: NodeRequest {
             return Reading(
                 topology: topology, node: broker.nodeID,
                 started: cutOff ?? broker.replication.startedAt,
-                incarnation: main.incarnation, peers: main.peerNodes,
-                reachablePeers: main.peerNodes.filter { main.reaches($0) },
+                incarnation: broker.incarnation, peers: main.peerNodes,
+                reachablePeers: main.peerNodes.filter { broker.reaches($0) },
                 records: records(of: nil, in: main) + groupRecords,
                 replica: ReplicaView(of: group, in: shard) { Nodes.name(of: $0, in: topology) },
                 confirmed: shard.queues.confirmed(in: group))

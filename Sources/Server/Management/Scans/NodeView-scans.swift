@@ -44,7 +44,7 @@ extension NodeView {
         of items: ArraySlice<Item>, _ transform: @escaping @Sendable (Item, NodeBroker) throws -> Value
     ) async throws -> [Value] {
         try await read { broker in
-            try broker.shard.workers.whileStopped {
+            try broker.whileWorkersArePaused {
                 var values: [Value] = []
                 var deadline: Instant?
                 for item in items {
@@ -78,7 +78,7 @@ extension NodeView {
 
     /// Maps this node's replicas that have messages, clients or recent traffic.
     func mapOccupiedQueues<Value: Sendable>(
-        _ transform: @escaping @Sendable (GroupStatus, Shard) -> Value?
+        _ transform: @escaping @Sendable (GroupStatus, ShardView) -> Value?
     ) async throws -> [Value] {
         try await mapReplicas { groups, shard -> [Value] in
             let queues = shard.queues
@@ -89,14 +89,14 @@ extension NodeView {
     /// Maps batches of this node's replicas, each with its shard. This is much cheaper than `mapQueues`. A replica may
     /// have been deleted by the time it is visited.
     func mapReplicas<Value: Sendable>(
-        _ transform: @escaping @Sendable (ArraySlice<GroupID>, Shard) -> Value
+        _ transform: @escaping @Sendable (ArraySlice<GroupID>, ShardView) -> Value
     ) async throws -> [Value] {
-        try await mapReplicas(try await read { $0.shard.workers.fromAll(\.replicaGroups) }, transform)
+        try await mapReplicas(try await read { $0.mapShards(\.groups) }, transform)
     }
 
     /// - Parameter groups: the replicas to visit, with one list for each shard.
     func mapReplicas<Value: Sendable>(
-        _ groups: [[GroupID]], _ transform: @escaping @Sendable (ArraySlice<GroupID>, Shard) -> Value
+        _ groups: [[GroupID]], _ transform: @escaping @Sendable (ArraySlice<GroupID>, ShardView) -> Value
     ) async throws -> [Value] {
         try await mapInTimeSlices(groups.flatMap { $0.batches(of: NodeView.replicaBatch) }) { batch, broker in
             broker.withShard(of: batch[batch.startIndex]) { transform(batch, $0) }

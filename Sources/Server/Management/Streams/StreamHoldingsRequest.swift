@@ -31,7 +31,7 @@ struct StreamHoldingsRequest: NodeRequest {
         try await view.mapInTimeSlices(groups) { number, broker -> Part? in
             let group = GroupID(number)
             let (holdings, configuration) = broker.withShard(of: group) {
-                ($0.queues.streamHoldings(of: group), $0.inspector.configurations(of: group).last)
+                ($0.queues.streamHoldings(of: group), $0.configurations(of: group).last)
             }
             guard let members = configuration?.descriptor.members else { return nil }
             return Part(

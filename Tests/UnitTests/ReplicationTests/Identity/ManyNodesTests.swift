@@ -1,4 +1,5 @@
 import LogStore
+import NodeTypes
 import PeerLink
 import Primitives
 import Replication
@@ -57,7 +58,7 @@ import Topology
         announce(NodeID(9), in: nodes)
         nodes.cut = [NodeID(9)]
         for _ in 0..<2 {
-            let request = nodes[2].metadataQueries.awaitFollowers(now: nodes.now)
+            let request = nodes[2].at(nodes.now).metadataQueries.awaitFollowers()
             nodes.advance(milliseconds: 1_100)
             #expect(nodes.metadataAnswers[request] == false)
         }
@@ -101,7 +102,7 @@ import Topology
         let queue = try declare(.transient(owner: owner, incarnation: Incarnation(1), connection: nil), in: nodes)
         nodes.cut(owner)
         nodes.cut.insert(isVoter ? NodeID(3) : others[1])
-        nodes[1].nodeSuspected(owner, hasEnded: true, now: nodes.now)
+        nodes[1].nodeSuspected(owner, .linkReset, now: nodes.now)
         nodes.advance(milliseconds: 200)
         #expect((nodes[1].topology.queue(group: queue.group) != nil) == isVoter)
         nodes.advance(milliseconds: 300)

@@ -85,7 +85,7 @@ import Topology
         nodes.restart(two)
         nodes.heal(two)
         nodes.cut(three)
-        nodes[1].balancer.handOver(now: nodes.now)
+        nodes[1].at(nodes.now).balancer.handOver()
         nodes.advance(milliseconds: 300)
         #expect(nodes.servingLeader(of: queue) == 1)
         nodes.completeDelayedReads()

@@ -12,7 +12,7 @@ import Topology
         nodes.found()
         nodes.advance(milliseconds: 50)
         nodes.cut = [NodeID(2), NodeID(3)]
-        nodes[1].balancer.handOver(now: nodes.now)
+        nodes[1].at(nodes.now).balancer.handOver()
         nodes.runUntilIdle()
         nodes.cut = []
         return nodes
@@ -35,7 +35,7 @@ import Topology
         let nodes = ToyNodes()
         nodes.found()
         nodes.advance(milliseconds: 50)
-        nodes[3].balancer.handOver(now: nodes.now)
+        nodes[3].at(nodes.now).balancer.handOver()
         nodes.cut(NodeID(2))
         #expect(commitsVirtualHost("last", nodes))
         nodes.cut(NodeID(1))
@@ -51,14 +51,14 @@ import Topology
         nodes.found()
         nodes.advance(milliseconds: 50)
         nodes.cut(NodeID(3))
-        for node: UInt16 in [1, 2] { nodes[node].balancer.handOver(now: nodes.now) }
+        for node: UInt16 in [1, 2] { nodes[node].at(nodes.now).balancer.handOver() }
         nodes.advance(milliseconds: 500)
         #expect(commitsVirtualHost("v", nodes))
     }
 
     @Test func revivedNodeKeepsServing() {
         let nodes = clusterWithLostTransfer()
-        nodes[1].balancer.revive(now: nodes.now)
+        nodes[1].at(nodes.now).balancer.revive()
         #expect(commitsVirtualHost("v", nodes))
     }
 }

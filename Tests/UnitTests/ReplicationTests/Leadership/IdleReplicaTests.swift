@@ -92,7 +92,7 @@ import Topology
     }
 
     @Test func drainTransfersActiveQueuesAtOnceAndIdleQueuesInBatches() {
-        nodes[2].balancer.handOver(now: nodes.now)
+        nodes[2].at(nodes.now).balancer.handOver()
         nodes.advance(milliseconds: 10)
         #expect([1, 3].contains(nodes.servingLeader(of: busy)))
         #expect(nodes.servingLeader(of: last) == 2 && nodes[2].balancer.hasLeadershipsToHandOver)

@@ -132,8 +132,7 @@ import Topology
     @Test func aNodeThatIsForgottenAndAdmittedAgainNeedsNewConnections() throws {
         let (nodes, queue) = try cluster()
         move(queue, to: MoveTests.move, leader: NodeID(2), nodes)
-        let admission = PeerAdmission(nodes[3])
-        #expect(admission.takeKeptPeers() == [NodeID(1), NodeID(2), NodeID(4)])
+        #expect(nodes[3].takeKeptPeers() == [NodeID(1), NodeID(2), NodeID(4)])
         propose(.forgetNode(NodeID(1), ToyNodes.directoryID(NodeID(1))), nodes)
         nodes.advance(milliseconds: 500)
         let record = NodeRecord(
@@ -142,8 +141,8 @@ import Topology
         propose(.admitNode(record), nodes)
         nodes.advance(milliseconds: 50)
         #expect(nodes[3].peerNodes == [NodeID(1), NodeID(2), NodeID(4)] && !nodes[3].isLinked(NodeID(1)))
-        #expect(admission.takeKeptPeers() == [NodeID(2), NodeID(4)])
-        #expect(admission.takeKeptPeers() == nodes[3].peerNodes)
+        #expect(nodes[3].takeKeptPeers() == [NodeID(2), NodeID(4)])
+        #expect(nodes[3].takeKeptPeers() == nil)
     }
 
     @Test func aNodeThatWasCutOffGetsItsLeadershipBackAfterHalfAMinute() throws {

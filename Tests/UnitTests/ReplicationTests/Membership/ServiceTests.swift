@@ -61,7 +61,7 @@ import Topology
     func nodeThatLostItsDiskIsReadyOnlyWhenAllReplicasAreRebuilt(diskDelay: Int) {
         let nodes = makeCluster()
         for number in 1...20 { nodes.declareQueue("q\(number)") }
-        let groups = nodes[1].replicaGroups
+        let groups = nodes[1].groups
         #expect(groups.count == 22)
         nodes.loseDisk(of: ServiceTests.lost, newStore: ServiceTests.newStore)
         #expect(nodes[2].readiness.serviceBlockingReason == .metadataBehind)
@@ -131,7 +131,7 @@ import Topology
     /// With a wrong address or certificate, a node's heartbeats arrive but it replicates nothing.
     @Test func nodeWithHeartbeatsButNoLinkDoesNotCountTowardsQuorum() {
         let nodes = makeCluster()
-        let groups = nodes[1].replicaGroups
+        let groups = nodes[1].groups
         #expect(ToyNodes.nodes.allSatisfy { nodes[$0.rawValue].readiness.groupsThatNeedThisNode.isEmpty })
         unlink(1, 3, nodes)
         #expect(nodes[1].isUp(NodeID(3)) && nodes[1].readiness.groupsThatNeedThisNode == groups)

@@ -1,3 +1,4 @@
+import NodeTypes
 import Primitives
 import Raft
 import Replication
@@ -11,7 +12,7 @@ import Topology
         for node in 1...3 as ClosedRange<UInt16> {
             _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v\(node)")), now: nodes.now)
             nodes.runUntilIdle()
-            let request = nodes[node].metadataQueries.confirmMetadata(now: nodes.now)
+            let request = nodes[node].at(nodes.now).metadataQueries.confirmMetadata()
             nodes.advance(milliseconds: 20)
             #expect(nodes.metadataAnswers[request] == true, "node \(node)")
             #expect(nodes[node].topology.virtualHost("v\(node)") != nil)
@@ -22,19 +23,19 @@ import Topology
     @Test func partitionedNodeCannotConfirmItsMetadata() {
         let nodes = ToyNodes.registered()
         nodes.cut(NodeID(3))
-        let request = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
+        let request = nodes[3].at(nodes.now).metadataQueries.confirmMetadata()
         // The limit is two seconds, and the failure timeout of one.
         nodes.advance(milliseconds: 2_500)
         #expect(nodes.metadataAnswers[request] == nil)
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.metadataAnswers[request] == false)
         // A later request fails sooner.
-        let next = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
+        let next = nodes[3].at(nodes.now).metadataQueries.confirmMetadata()
         nodes.advance(milliseconds: 200)
         #expect(nodes.metadataAnswers[next] == false)
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 500)
-        let last = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
+        let last = nodes[3].at(nodes.now).metadataQueries.confirmMetadata()
         nodes.advance(milliseconds: 100)
         #expect(nodes.metadataAnswers[last] == true)
     }
@@ -47,7 +48,7 @@ import Topology
         nodes.register()
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
         nodes.runUntilIdle()
-        let request = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
+        let request = nodes[3].at(nodes.now).metadataQueries.confirmMetadata()
         nodes.runUntilIdle()
         #expect(nodes.metadataAnswers[request] == nil)
         nodes.heal(NodeID(3))
@@ -58,11 +59,11 @@ import Topology
 
     @Test func awaitFollowersWaitsOnlyForReachableNodes() {
         let nodes = ToyNodes.registered()
-        let request = nodes[2].metadataQueries.awaitFollowers(now: nodes.now)
+        let request = nodes[2].at(nodes.now).metadataQueries.awaitFollowers()
         nodes.advance(milliseconds: 20)
         #expect(nodes.metadataAnswers[request] == true)
         nodes.cut(NodeID(3))
-        let next = nodes[2].metadataQueries.awaitFollowers(now: nodes.now)
+        let next = nodes[2].at(nodes.now).metadataQueries.awaitFollowers()
         nodes.advance(milliseconds: 20)
         #expect(nodes.metadataAnswers[next] == true)
     }
@@ -81,14 +82,14 @@ import Topology
             _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: name)), now: nodes.now)
             nodes.advance(milliseconds: 200)
             let index = nodes[1].topologyApplied
-            _ = nodes[1].metadataQueries.awaitFollowers(now: nodes.now)
+            _ = nodes[1].at(nodes.now).metadataQueries.awaitFollowers()
             nodes.advance(milliseconds: 200)
             return nodes[1].metadataQueries.isAppliedByRunningPeers(index)
         }
         _ = nodes[3].propose(.nodeIncarnation(NodeID(3), nodes[3].incarnation), now: nodes.now)
         #expect(change("first"))
         nodes.cut(NodeID(3))
-        nodes[1].nodeSuspected(NodeID(3), hasEnded: hasEnded, now: nodes.now)
+        nodes[1].nodeSuspected(NodeID(3), hasEnded ? .linkReset : .silence(.zero), now: nodes.now)
         #expect(!change("second"))
     }
 }

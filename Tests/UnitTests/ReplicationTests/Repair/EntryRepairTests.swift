@@ -36,7 +36,7 @@ import Topology
         for segment: UInt32 in [1, 2] {
             var report = ScrubReport(segment: segment, bytes: 1)
             report.problems = [DirectoryProblem("the footer is damaged", segment: segment)]
-            nodes[3].repair.scrubbed(report, now: nodes.now)
+            nodes[3].at(nodes.now).repair.scrubbed(report)
         }
         nodes.advance(milliseconds: 300)
         #expect(nodes[3].repair.totals.found == 1 && nodes[3].repair.totals.repaired == 1)

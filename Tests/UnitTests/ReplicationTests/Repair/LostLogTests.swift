@@ -277,9 +277,9 @@ import Topology
             node: NodeID(3), peers: [NodeID(1), NodeID(2)], recovered: recoveredDirectory, configuration: configuration,
             services: [QueueService.self], seed: 1,
             now: nodes.now)
-        #expect(shard.replicaGroups.isEmpty)
+        #expect(shard.groups.isEmpty)
         shard.createMetadataGroup(members: ToyNodes.members, now: nodes.now)
-        #expect(shard.replicaGroups == [.topology, queue])
+        #expect(shard.groups == [.topology, queue])
     }
 
     /// Reclamation must still see the group's entries as live, and only at their current locations.
@@ -294,7 +294,7 @@ import Topology
         found.entries = [location(1, 1), location(1, 2)]
         let nodes = ToyNodes(groups: [NodeID(3): [found]])
         #expect(nodes[3].lifecycle.isLive([location(1, 1), location(1, 2), location(2, 1)]) == [true, true, false])
-        nodes[3].lifecycle.relocated([Relocation(from: location(1, 1), to: location(2, 1))], now: nodes.now)
+        nodes[3].at(nodes.now).lifecycle.relocated([Relocation(from: location(1, 1), to: location(2, 1))])
         #expect(nodes[3].lifecycle.isLive([location(1, 1), location(1, 2), location(2, 1)]) == [false, true, true])
     }
 
@@ -320,10 +320,10 @@ import Topology
             return group
         }
         let (nodes, same) = try clusterWithQueue([NodeID(3): found])
-        try #require(same == queue && nodes[3].replicaGroups == [.topology, queue])
+        try #require(same == queue && nodes[3].groups == [.topology, queue])
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 1_000)
-        #expect(nodes[3].replicaGroups == [.topology])
+        #expect(nodes[3].groups == [.topology])
     }
 
     // MARK: Replica metadata
@@ -333,7 +333,7 @@ import Topology
         var nodes = makeCluster([group(metadata: Bytes(), mayVote: false)])
         #expect(nodes.topology(of: 3)?.mayVote == false)
         let record = DamagedRecord(.configuration, group: .topology, segment: 1, offset: 0)
-        nodes[3].repair.scrubbed(ScrubReport(segment: 1, bytes: 0, records: [record]), now: nodes.now)
+        nodes[3].at(nodes.now).repair.scrubbed(ScrubReport(segment: 1, bytes: 0, records: [record]))
         nodes.runUntilIdle()
         let storedMetadata = (nodes.records[NodeID(3)] ?? []).compactMap { record -> Bytes? in
             if case .configuration(.topology, let bytes) = record { bytes } else { nil }

@@ -59,7 +59,7 @@ import Topology
         nodes.advance(milliseconds: 100)
         if afterRestart { nodes.restart() }
         nodes.advance(milliseconds: 1_000)
-        nodes[2].logBudget.setDiskAlarm(true, now: nodes.now)
+        nodes[2].setDiskAlarm(true, now: nodes.now)
         // After a restart, the entries are replayed only now, long after the last commit.
         nodes.completeDelayedReads()
         nodes.advance(milliseconds: 500)

@@ -94,7 +94,7 @@ import Topology
                 mayVote: true,
                 groups: groups, removedGroups: []),
             configuration: configuration, services: [QueueService.self], seed: 1, now: nodes.now)
-        #expect(restartedShard.replicaGroups == [.topology])
+        #expect(restartedShard.groups == [.topology])
         let records = restartedShard.flush(now: nodes.now, wall: .zero).records
         #expect(
             records.contains {

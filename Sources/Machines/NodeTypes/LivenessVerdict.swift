@@ -36,16 +36,8 @@ package enum LivenessVerdict: Hashable, Sendable {
     case stalled(Interval)
 }
 
-/// The failure detector's current view of one node.
-package enum LivenessStatus: Hashable, Sendable {
-    /// The node has not been heard from since the detector started, and its first timeout has not expired.
-    case unknown
-    case up(Incarnation)
-    case suspected(SuspicionReason)
-}
-
 extension LivenessVerdict {
-    func message(naming name: (NodeID) -> String) -> String {
+    package func message(naming name: (NodeID) -> String) -> String {
         switch self {
         case .up(let node, _): "\(name(node)) is reachable"
         case .suspected(let node, let reason): "\(name(node)) is unreachable: \(reason)"

@@ -12,22 +12,11 @@ struct Reports {
     }
 }
 
-extension Shard {
+extension ShardContext {
     /// Recent events of the peers and of this node's leaderships.
-    package internal(set) var journal: EventJournal {
-        get { reports.journal }
-        _modify { yield &reports.journal }
-    }
+    package var journal: EventJournal { reports.journal }
     /// The recent election steps of this shard's groups. The main shard also records when peers were suspected.
     package var elections: ElectionJournal { reports.elections }
-    /// How long commits and elections took, on all shards.
-    package var times: ShardTimes {
-        workers.fromAll(\.reports.times).reduce(into: ShardTimes()) { sum, times in
-            sum.commits = sum.commits + times.commits
-            sum.elections = sum.elections + times.elections
-            sum.failovers = sum.failovers + times.failovers
-        }
-    }
 
     func note(_ event: JournalEvent) {
         if isMain { reports.journal.note(event, at: now) } else { requests.append(.note(event, at: now)) }

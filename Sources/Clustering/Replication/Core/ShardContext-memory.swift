@@ -2,7 +2,7 @@ import LogStore
 import Primitives
 
 // Evicts entries from the cache when they are no longer needed or the cache exceeds its limit.
-extension Shard {
+extension ShardContext {
     /// Evicts cached entries up to the snapshot index, stopping at the first that the state machine still needs. If it
     /// needs none, as in an empty queue, evicts all applied, durable entries. A leader keeps what a follower lacks.
     func evictUnneededEntries(_ replica: Replica) {

@@ -2,21 +2,10 @@ package import Primitives
 import Raft
 package import Topology
 
-extension Shard {
+extension ShardContext {
+    /// `node_tags.az`, which the metadata may not have yet.
+    package var configuredZone: String? { configuration.zone }
     package var topologyLeader: NodeID? { replicas[.topology]?.knownLeader }
-
-    /// Proposes a change of the metadata. The outcome arrives as a `TopologyApplied` with the returned id once the
-    /// local replica has applied it, or in `ShardOutput.topologyExpired`. A worker shard learns no outcome.
-    package func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID {
-        self.now = now
-        return propose(command, mayDefer: false)
-    }
-
-    func propose(_ command: TopologyCommand, mayDefer: Bool) -> TopologyRequestID {
-        if isMain { return metadataProposer.propose(command, mayDefer: mayDefer) }
-        requests.append(.propose(command, mayDefer: mayDefer))
-        return .none
-    }
 
     /// Returns why the cluster cannot use a feature yet: some node runs an older release, or its release is unknown.
     /// Returns nil if every node understands the feature's commands.
@@ -64,5 +53,15 @@ extension Shard {
         guard let replica = replicas[.topology] else { return [] }
         let descriptor = replica.descriptor(at: replica.raft.configuration(at: replica.applied).index)
         return descriptor.members.filter { $0.role == .voter }.map(\.node).sorted()
+    }
+
+    /// Whether the configured zone differs from the one in the metadata, and can be recorded now.
+    package var isZonePending: Bool {
+        topology.zone(of: node) != configuration.zone && isMain && isMetadataCurrent && !topology.isForgotten(node)
+    }
+
+    /// Whether more zones are likely to be recorded soon: this node has a zone, and some live node has none recorded.
+    package var expectsZones: Bool {
+        configuration.zone != nil && liveNodes.contains { topology.zone(of: $0) == nil }
     }
 }
