@@ -35,13 +35,14 @@ jobs:
               test -x "$binary"
               WARREN_BELOW_FLOOR_BINARY=$(Tests/build-release 14ccc383 | tail -n 1)
               export WARREN_BELOW_FLOOR_BINARY
-              WARREN_OLD_BINARY=$binary Tests/run --long Tests/Chaos/test_upgrade.py Tests/Clients/test_pods.py
+              WARREN_OLD_BINARY=$binary Tests/run --long \
+                Tests/Chaos/Upgrades/test_upgrade.py Tests/Clients/Deployment/test_pods.py
           # Only a debug build checks the assertions of Warren and of SwiftNIO.
           - name: debug
             command: |
               Cluster/build --debug --tests
               swift test --build-system native
-              Tests/run --debug conformance Tests/Chaos/test_chaos.py
+              Tests/run --debug conformance Tests/Chaos/Replication/test_chaos.py
     uses: ./.github/workflows/test.yml
     with:
       name: ${{ matrix.name }}

@@ -47,7 +47,7 @@ class MQTTCluster(WarrenCluster):
     def restart_a_day_later(self):
         """Restarts all nodes with their time of day 25 hours ahead."""
         self.stop()
-        environment = preloading("Chaos/stored/clock.c", self[0].directory) | {"CLOCK_SHIFT": str(25 * 3600)}
+        environment = preloading("Chaos/Upgrades/stored/clock.c", self[0].directory) | {"CLOCK_SHIFT": str(25 * 3600)}
         for node in self.nodes:
             node.environment = environment
         self.start()

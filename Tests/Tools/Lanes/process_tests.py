@@ -103,9 +103,11 @@ class ProcessTests(Job):
 def thread_environment(path: str) -> dict[str, str]:
     """Runs the conformance suite and three files in five with several event loops and shards, as in production.
 
-    The file's name decides, so that a repeated run gets the same settings. The user's own variables take precedence.
+    The suite and the file's name decide, so that a file keeps its settings in a repeated run and in another folder.
+    The user's own variables take precedence.
     """
-    uses_several_threads = path.startswith(CONFORMANCE) or zlib.crc32(path.partition("::")[0].encode()) % 5 < 3
+    tests, suite, *_, name = Path(path.partition("::")[0]).parts
+    uses_several_threads = path.startswith(CONFORMANCE) or zlib.crc32(f"{tests}/{suite}/{name}".encode()) % 5 < 3
     is_set_by_user = any(name in os.environ for name in SEVERAL_THREADS)
     return SEVERAL_THREADS if uses_several_threads and not is_set_by_user else {}
 

@@ -7,7 +7,8 @@ import Primitives
 import Testing
 import Topology
 
-/// Import and export of definitions without a cluster. `Tests/Clients/test_definitions.py` tests them with one.
+/// Import and export of definitions without a cluster.
+/// `Tests/Clients/Migration/test_definitions.py` tests them with one.
 @Suite struct DefinitionsTests {
     private func read(_ text: String, into vhost: String? = nil) throws -> ImportedDefinitions {
         try ImportedDefinitions(Data(text.utf8), into: vhost, by: "alice")

@@ -1,4 +1,4 @@
-"""Single-node behaviour that all protocols share. Tests/Chaos/test_contract_in_a_cluster.py covers clusters."""
+"""Single-node behaviour that all protocols share. Tests/Chaos/Protocols covers clusters."""
 import contextlib
 import socket
 import ssl

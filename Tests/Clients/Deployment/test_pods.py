@@ -376,7 +376,8 @@ def test_two_clusters_behind_one_dns_name_are_reported_as_unhealthy(pods):
 @pytest.mark.long
 def test_cluster_from_the_released_manifest_upgrades_to_the_current_one(pods):
     pods.manifest = Manifest(
-        (ROOT / "Tests/Clients/kubernetes-0.5.0.yaml").read_text(), os.environ.get("WARREN_OLD_BINARY") or BINARY)
+        (ROOT / "Tests/Clients/Deployment/kubernetes-0.5.0.yaml").read_text(),
+        os.environ.get("WARREN_OLD_BINARY") or BINARY)
     deploy(pods)
     before = members(pods[0])
     released_manifest = pods.manifest

@@ -111,7 +111,7 @@ def fail_the_build(checkout, *arguments):
     ("simulation", "--product warren-simulator -debug-info-format none only= quick"),
     ("cost", "only=cost quick"),
     ("--debug simulation", "--product warren-simulator only= debug"),
-    ("--debug Tests/Chaos/test_chaos.py::test_one_node_down", "--product warren only= debug"),
+    ("--debug Tests/Chaos/Replication/test_chaos.py::test_one_node_down", "--product warren only= debug"),
     ("--debug Tests/UnitTests/RaftTests", "only=RaftTests debug")])
 def test_tests_build_only_what_they_need(checkout, arguments, build):
     assert checkout.run("Cluster/demo").returncode == 0

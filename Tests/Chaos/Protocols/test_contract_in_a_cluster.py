@@ -1,4 +1,4 @@
-"""Cluster behaviour that is the same for every protocol. Tests/Clients/test_contract.py has the rest."""
+"""Cluster behaviour that is the same for every protocol. Tests/Clients/Protocols/test_contract.py has the rest."""
 import contextlib
 import json
 import uuid

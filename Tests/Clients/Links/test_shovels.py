@@ -196,7 +196,7 @@ def test_the_queues_of_paused_shovels_outlast_a_day(tmp_path):
 
     cluster, day_passed = WarrenCluster(tmp_path), tmp_path / "day-passed"
     node = cluster[0]
-    node.environment = preloading("Clients/uptime.c", tmp_path) | {"DAY_PASSED": str(day_passed)}
+    node.environment = preloading("Clients/Links/uptime.c", tmp_path) | {"DAY_PASSED": str(day_passed)}
     with cluster:
         new, former = (Shovel(node, name, src_exchange="amq.fanout", dest_queue=name) for name in ("new", "former"))
         new.wait_until(state="running")

@@ -1,6 +1,6 @@
 """Measures the longest stall and the peak memory of one node whose MQTT store is large or has difficult clients.
 
-usage: .build/venv/bin/python Tests/Clients/measure_mqtt_store.py [--scale FRACTION] [LOAD...]
+usage: .build/venv/bin/python Tests/Clients/MQTT/measure_mqtt_store.py [--scale FRACTION] [LOAD...]
 
 Each load gets a new node with one event loop and a memory limit of 256 MiB. Another process pings it all the time.
 A stall is the CPU time that the event loop used while a ping was unanswered.
@@ -18,7 +18,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "Support"))
 from builds import remark
 from measure_mqtt import ClientPool
 from mqtt_clients import MQTTCluster, VirtualHost

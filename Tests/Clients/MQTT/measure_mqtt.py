@@ -1,6 +1,6 @@
 """Measures what large fleets of MQTT clients cost a cluster of three nodes.
 
-usage: .build/venv/bin/python Tests/Clients/measure_mqtt.py [--clients N] [--sessions N]
+usage: .build/venv/bin/python Tests/Clients/MQTT/measure_mqtt.py [--clients N] [--sessions N]
 
 First, connected clients drop their connections and reconnect at once, while an AMQP publisher waits for its confirms.
 Then a new cluster gets offline sessions, and all of its nodes are killed and restarted. A size of 0 skips that part.
@@ -23,7 +23,7 @@ from collections.abc import Iterable, Iterator
 
 import pika
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "Support"))
 from builds import remark
 from mqtt_clients import MQTTCluster, metric
 from mqtt_wire import CONNACK, DISCONNECT, MQTT, SUBACK, connect_packet, packet, subscribe_packet

@@ -10,7 +10,7 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "Support"))
 from builds import build_at, remark
 from login_service import LoginService
 from protocols import PROTOCOLS, AMQPClient, publish

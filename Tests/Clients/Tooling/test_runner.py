@@ -133,7 +133,7 @@ def test_every_selection_pattern_matches_a_job_or_a_file(non_gate_jobs):
 
 
 def test_tests_whose_subject_has_changed_go_first(non_gate_jobs):
-    files = ["Sources/Clustering/Discovery/New.swift", "Tests/Chaos/test_storm.py", "Tests/Support/slapd.py"]
+    files = ["Sources/Clustering/Discovery/New.swift", "Tests/Chaos/Measuring/test_storm.py", "Tests/Support/slapd.py"]
     changed, others = selection.rank_jobs(non_gate_jobs, selection.Change("commit", "base", files))
     names = [job.name for job in changed]
     assert names[0] == "chaos-storm" and {"clients-discovery", "clients-ldap"} <= set(names)
@@ -157,7 +157,7 @@ def test_every_job_is_eventually_selected_even_on_the_slowest_machine(non_gate_j
 
 
 def test_only_unlisted_skips_are_reported(tmp_path):
-    folder = tmp_path / "Tests/Chaos"
+    folder = tmp_path / "Tests/Chaos/Upgrades"
     folder.mkdir(parents=True)
     for name in ["test_upgrade.py", "test_other.py"]:
         (folder / name).write_text("import pytest\ndef test_runs(): pass\ndef test_skips(): pytest.skip('no tool')\n")
@@ -167,7 +167,8 @@ def test_only_unlisted_skips_are_reported(tmp_path):
     (tmp_path / "unit").write_text(
         '✔ Test skipped() passed after 0.1 seconds.\n➜ Test plain() skipped.\n➜ Suite Slow skipped: "too slow"\n')
     assert skips.unlisted(tmp_path / "report.xml") + skips.unlisted(tmp_path / "unit") == [
-        "Tests/Chaos/test_other.py::test_skips: no tool", "plain(): no reason given", 'Slow: "too slow"']
+        "Tests/Chaos/Upgrades/test_other.py::test_skips: no tool", "plain(): no reason given",
+        'Slow: "too slow"']
 
 
 # The second test fails only after the first, and the third replaces the cluster.
@@ -191,20 +192,20 @@ def test_starts_anew():
 def run_in_ci(tmp_path, tests):
     """Runs `tests` in place of a core test file, which needs no extra tools, against the executable under test."""
     checkout = Checkout(tmp_path)
-    (tmp_path / "Tests/Chaos/test_rejoin.py").write_text(tests)
+    (tmp_path / "Tests/Chaos/Recovery/test_rejoin.py").write_text(tests)
     build = f"#!/bin/sh\nmkdir -p .build/release; ln -s {BINARY} .build/release/warren; : >.build/build.log"
     checkout.add_tools({"../Cluster/build": build})
     with (tmp_path / "Cluster/common.sh").open("a") as common:
         common.write(f"prepare_python() {{ ln -s {pathlib.Path(sys.executable).parents[1]} .build/venv; }}\n")
     return checkout.run(
-        ".ci/run", "Tests/Chaos/test_rejoin.py", env={"WARREN_PORT_OFFSET": str(OFFSET + 200)}, timeout=240)
+        ".ci/run", "Tests/Chaos/Recovery/test_rejoin.py", env={"WARREN_PORT_OFFSET": str(OFFSET + 200)}, timeout=240)
 
 
 def test_a_failure_in_continuous_integration_leaves_its_evidence(tmp_path):
     done = run_in_ci(tmp_path, DEPENDENT_TESTS)
     assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "3 passed, 1 failed, 0 skipped"), done
     summary = done.stdout.partition("== failures")[2]
-    for line in ["FAILED Tests/Chaos/test_rejoin.py::TestUsers::test_only_guest[guest one]", "'left-behind'",
+    for line in ["FAILED Tests/Chaos/Recovery/test_rejoin.py::TestUsers::test_only_guest[guest one]", "'left-behind'",
                  "on the same cluster: test_leaves_a_user", "repeated alone, it passed",
                  "order of lane 1: chaos-files"]:
         assert line in summary

@@ -95,7 +95,7 @@ def test_only_the_ui_serves_the_page_and_the_controls():
         assert "frame-ancestors 'none'" in headers["Content-Security-Policy"]
     for path in ["/console/index.html", "/console/..%2Fui.pid", "/api/overview", "/action"]:
         assert request("GET", path)[0] == 404
-    files = list((pathlib.Path(__file__).parents[2] / "Sources/Server/CConsoleFiles/Files").glob("local*"))
+    files = list((pathlib.Path(__file__).parents[3] / "Sources/Server/CConsoleFiles/Files").glob("local*"))
     assert files
     for path in ["/state", "/console/%6Cocal.js", *(f"/console/{file.name}" for file in files)]:
         assert request("GET", path, port=NODE_PORT)[0] == 404

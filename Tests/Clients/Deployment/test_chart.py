@@ -35,7 +35,8 @@ def test_the_plain_manifest_is_current():
 
 
 def test_names_and_immutable_fields_match_the_released_manifest():
-    released_manifest, current = Manifest((ROOT / "Tests/Clients/kubernetes-0.5.0.yaml").read_text()), Manifest()
+    released_manifest = Manifest((ROOT / "Tests/Clients/Deployment/kubernetes-0.5.0.yaml").read_text())
+    current = Manifest()
     assert released_manifest.objects.keys() <= current.objects.keys()
     assert released_manifest.set | {"template": None} == current.set | {"template": None}
 

@@ -207,7 +207,7 @@ def test_leaderless_queue_check_filters_by_pattern(warren_cluster):
 
 
 def test_node_memory_has_all_the_fields_of_rabbitmq(broker):
-    record = pathlib.Path(__file__).parents[1] / "Conformance/management-answers-rabbitmq.json"
+    record = pathlib.Path(__file__).parents[2] / "Conformance/management-answers-rabbitmq.json"
     members = json.loads(record.read_text())["GET nodes/NODE/memory"]
     path = f"nodes/{quote(broker.name)}/memory"
     memory = broker.get(path)["memory"]
