@@ -35,6 +35,14 @@ def test_jobs_cover_every_test_file_exactly_once():
     assert len({job.name for job in process_jobs()}) == len(process_jobs())
 
 
+def test_a_subject_folder_selects_the_jobs_of_its_files():
+    folders = ("Tests/Clients/AMQP/", "Tests/Chaos/Streams/")
+    expected = [job for job in process_jobs() if job.paths[0].startswith(folders)]
+    assert expected and process_jobs(*folders) == expected
+    assert parse(list(folders)).parts == []
+    assert process_jobs("chaos", "Tests/Chaos/Streams") == process_jobs("chaos")
+
+
 def test_half_of_the_jobs_have_several_event_loops_and_shards(monkeypatch):
     def multithreaded(some_jobs):
         return [job for job in some_jobs if process_tests.SEVERAL_THREADS.items() <= job.env.items()]

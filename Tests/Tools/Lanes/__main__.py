@@ -122,7 +122,8 @@ def run_parts(options: Options, report: Report) -> None:
         limit_time(unit + jobs)
         others = [job for job in jobs if not selection.is_in_gate(job)]
         jobs = [job for job in jobs if selection.is_in_gate(job)]
-    title = "gate" if options.minutes is not None else ", ".join(part for part in options.parts if part != "unit")
+    wanted = [part for part in options.parts if part != "unit"] + options.folders
+    title = "gate" if options.minutes is not None else ", ".join(wanted)
     for name, batch, lane_count in [("unit tests", unit, 0), ("named files", named, 1), (title, jobs, count)]:
         if batch:
             with report.stage(name):

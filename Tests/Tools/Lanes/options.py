@@ -21,6 +21,8 @@ class Options:
     stage: str = ""
     """`core`, `prepare`, `rest`, or empty."""
     parts: list[str] = field(default_factory=list)
+    folders: list[str] = field(default_factory=list)
+    """Subject folders of process tests, such as Tests/Chaos/Streams."""
     files: list[str] = field(default_factory=list)
     """Files of process tests, or single tests as FILE::NAME."""
     modules: list[str] = field(default_factory=list)
@@ -36,7 +38,12 @@ class Options:
 
     @property
     def suites(self) -> list[str]:
-        return [suite for suite in SUITES if suite in self.parts]
+        return [suite for suite in SUITES if self.folders_of(suite)]
+
+    def folders_of(self, suite: str) -> list[str]:
+        """The folders of a suite whose files all run, each as its own job."""
+        whole = f"Tests/{suite.capitalize()}"
+        return [whole] if suite in self.parts else [folder for folder in self.folders if folder.startswith(whole)]
 
     @property
     def built(self) -> Path:
@@ -53,6 +60,8 @@ class Options:
             self.modules.append(module[1])
         elif suite := re.fullmatch(rf"Tests/({folders})", file):
             self.parts.append(suite[1].lower())
+        elif re.fullmatch(rf"Tests/({folders})/[^/]+", file) and any(path.glob("test_*.py")) and not separator:
+            self.folders.append(file)
         elif re.fullmatch(rf"Tests/({folders})/(.*/)?test_[^/]*\.py", file):
             self.files.append(file + separator + test)
         else:
@@ -85,7 +94,7 @@ def parse(arguments: list[str]) -> Options:
             options.add_file(word)
     check(options)
     options.tasks = options.tasks or ("1000" if options.long else "300")
-    if not (options.parts or options.files or options.modules or options.stage == "core"):
+    if not (options.parts or options.folders or options.files or options.modules or options.stage == "core"):
         options.parts = SANITIZERS if options.sanitize else [p for p in PARTS if p != "cost" or not options.debug]
     return options
 
@@ -97,7 +106,7 @@ def number(text: str, pattern: str, error_message: str) -> int:
 def check(options: Options) -> None:
     if options.long and options.record:
         die("--record does not go with --long: the lanes are balanced for the default run")
-    if options.sanitize and (options.debug or options.files or options.modules):
+    if options.sanitize and (options.debug or options.folders or options.files or options.modules):
         die("--sanitize goes with neither --debug nor a file")
     if options.record and (options.debug or options.files):
         die("--record goes with neither --debug nor a file")

@@ -12,9 +12,9 @@ from .options import ROOT, SUITES, Options
 
 
 def needs_tools_of(suite: str, options: Options) -> bool:
-    """Whether the whole suite is selected, or one of its files that needs more tools than the core tests do."""
+    """Whether the suite or a folder of it is selected, or a file that needs more tools than the core tests do."""
     files = (file.partition("::")[0] for file in options.files)
-    return suite in options.parts or any(
+    return suite in options.suites or any(
         file.startswith(f"Tests/{suite.capitalize()}/") and file not in core.FILES for file in files)
 
 
@@ -100,7 +100,7 @@ def build_target_options(options: Options) -> list[str]:
     if "unit" in options.parts:
         return ["--tests"]
     files = [Path(file.partition("::")[0]) for file in options.files]
-    files += [file for suite in options.suites for file in Path("Tests", suite.capitalize()).rglob("*.py")]
+    files += [file for suite in SUITES for folder in options.folders_of(suite) for file in Path(folder).rglob("*.py")]
     text = "".join(file.read_text() for file in files)
     needs = {
         "warren": files, "cost": "cost" in options.parts, "client-example": "CLIENT_EXAMPLE" in text,

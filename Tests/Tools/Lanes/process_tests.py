@@ -128,8 +128,10 @@ def pytest_job(options: Options, suite: str, label: str, paths: list[str], *, on
         extra=["--numprocesses", "6", f"--table={table}"] if suite == "conformance" and label != "files" else [])
 
 
-def files_of(suite: str) -> list[str]:
-    return sorted(str(path.relative_to(ROOT)) for path in (ROOT / "Tests" / suite.capitalize()).rglob("test_*.py"))
+def files_in(folders: list[str]) -> list[str]:
+    """Sorted by name, so that a file's folder does not affect the order of the jobs."""
+    paths = {path for folder in folders for path in (ROOT / folder).rglob("test_*.py")}
+    return [str(path.relative_to(ROOT)) for path in sorted(paths, key=lambda path: path.name)]
 
 
 def duration_key(job: ProcessTests) -> str:
@@ -138,10 +140,11 @@ def duration_key(job: ProcessTests) -> str:
 
 
 def suite_jobs(options: Options) -> list[ProcessTests]:
-    """The jobs of the wanted suites. The longest go first, so that the lanes end together."""
+    """The jobs of the wanted suites and folders. The longest go first, so that the lanes end together."""
     jobs = []
     for suite in options.suites:
-        files = [file for file in files_of(suite) if options.stage != "rest" or file not in core.FILES]
+        files = [
+            file for file in files_in(options.folders_of(suite)) if options.stage != "rest" or file not in core.FILES]
         if suite == "conformance":
             jobs.append(pytest_job(options, suite, options.stage or "all", files, on_host=True))
             continue
