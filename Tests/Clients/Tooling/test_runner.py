@@ -136,8 +136,13 @@ def test_every_selection_pattern_matches_a_job_or_a_file(non_gate_jobs):
     names = [job.name for job in process_jobs() + non_gate_jobs]
     for pattern in [*selection.GATE, *" ".join(selection.JOBS_BY_SOURCE.values()).split()]:
         assert any(selection.matches(name, [pattern]) for name in names), pattern
-    for pattern in " ".join(selection.JOBS_BY_SOURCE).split():
+    for pattern in " ".join([*selection.FOLDERS_BY_SOURCE, *selection.JOBS_BY_SOURCE]).split():
         assert any(ROOT.glob(pattern)), pattern
+
+
+def test_every_client_and_chaos_test_is_in_a_folder_that_some_source_selects():
+    folders = {pathlib.Path(path).parent.name for path in paths_of(process_jobs("clients", "chaos"))}
+    assert folders == set(" ".join(selection.FOLDERS_BY_SOURCE.values()).split())
 
 
 def test_tests_whose_subject_has_changed_go_first(non_gate_jobs):

@@ -6,6 +6,7 @@ import re
 import uuid
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from pathlib import Path
 
 from .commands import git
 from .jobs import Job
@@ -22,48 +23,48 @@ GATE = """
     chaos-disks chaos-backup chaos-network chaos-replica_changes chaos-shards chaos-event_loops
     chaos-failover chaos-measure""".split()
 
-# Maps patterns of source files, the subjects, to patterns of the jobs that test them.
-JOBS_BY_SOURCE = {
-    "Sources/Server/CConsoleFiles/* Sources/Server/History/*": "*-console* *-local_ui_* *-browsers *-history",
-    "Sources/Clients/LocalCluster/* Sources/Programs/warren/Local/* Chaos/* Cluster/local.sh":
-        "*-local_* *-faults *_faults *-script_environments *-manual_tutorial",
-    "Sources/Clients/FaultProbes/* Sources/Clients/Bench/* Sources/Programs/warren/Measuring/*":
-        "*-failover *-measure* *-storm *-reports *-interruptions *_probes *-mqtt_tools *-verdicts",
-    "Sources/Clients/ChaosRun/* Sources/Clients/ClientObserver/*": "*-chaos_run *review *-account *-advice",
-    "Sources/Clients/Migration/*": "*-migration*",
-    "Sources/Clients/AMQPClient/*": "*-swift_client",
-    "Sources/Clients/ManagementClient/* Sources/Programs/warren/Administration/*":
-        "*-command_line *-two_brokers *-tools_during_faults *-probes *-incidents",
-    "Sources/Programs/warren/Storage/*": "*-recover *-manual_runbooks",
-    "Sources/Programs/warren/Deployment/* Cluster/package Cluster/packaging/*":
-        "*-debian_package *-packaging *-pods *-chart* *-rabbitmq_commands",
-    "Sources/Programs/warren/Serving/* Sources/Server/Settings/*":
-        "*_settings *-configuration_faults *-misspelt_keys *-operators *-starting_anew",
-    "Sources/Server/Management/* Cluster/monitoring/*":
-        "*monitoring *_routes *_listings *_management *-incidents *-manual_haproxy",
-    "Sources/Broker/Authentication/* Sources/Base/Networking/*":
-        "*-ldap *-oauth2 *backend* *_login *-outgoing_* *-trust_store",
-    "Sources/Broker/Links/*": "*-shovel* *-federation *-link_*",
-    "Sources/Broker/Gateway* Sources/Adapters/AMQPServer/* Sources/Server/NodeRuntime/*":
-        "*-bounded_* *-contract_* *-gateways *-hostile *-memory_* *-temporary_queues *-delayed_exchange applications-* "
-        "*-auto_delete",
-    "Sources/*/MQTT*": "*-mqtt_*",
-    "Sources/*/AMQP10*": "*amqp10*",
-    "Sources/*/STOMP*": "*-stomp_*",
-    "Sources/*/Stream*": "*stream*",
-    "Sources/Formats/Messages/*": "*-message_* *-large_messages",
-    "Sources/Machines/Queue* Sources/Machines/QuorumQueue/* Sources/Clustering/QueueHost/*":
-        "*-work_queue* *-backlogs *-pausing *-retries *-scattered_reads *-large_transactions *-workers planted-* "
-        "*-held_jobs",
+# Maps patterns of source files to the folders that test them, in Tests/Clients and in Tests/Chaos.
+FOLDERS_BY_SOURCE = {
+    "Sources/*/AMQP/* Sources/*/AMQPClient/*": "AMQP",
+    "Sources/*/AMQPServer/* Sources/Broker/* Sources/Server/NodeRuntime/*": "AMQP Limits Protocols Queues",
+    "Sources/*/AMQP10*": "AMQP10",
+    "Sources/*/MQTT*": "MQTT",
+    "Sources/*/STOMP*": "Protocols",
+    "Sources/*/Stream*": "Streams",
+    "Sources/Formats/Messages/*": "Protocols Queues",
+    "Sources/Broker/Authentication/* Sources/Base/Networking/*": "Authentication Network",
+    "Sources/Clustering/Discovery/*": "Network",
+    "Sources/Broker/Links/*": "Links",
+    "Sources/Machines/Queue* Sources/Machines/QuorumQueue/* Sources/Clustering/QueueHost/*": "Queues Storage",
     "Sources/Machines/Raft/* Sources/Clustering/Replication/* Sources/Clustering/PeerLink/*":
-        "*-leadership *-members *-minority *-recover *-many_queues *-transfers *-zone_* *-failover *-storm *-clocks "
-        "*-reboots planted-*",
-    "Sources/Clustering/LogStore/*": "*-disk_use *-backlogs planted-*",
-    "Sources/Clustering/Discovery/*": "*-discovery",
-    "Sources/Programs/Simulat* Tests/Tools/planted-*": "planted-*",
+        "Network Recovery Replication",
+    "Sources/Clustering/LogStore/*": "Storage Upgrades",
+    "Sources/Server/Management/* Sources/Clients/ManagementClient/* Sources/Programs/warren/Administration/*":
+        "Management Monitoring",
+    "Sources/Server/History/* Cluster/monitoring/*": "Monitoring",
+    "Sources/Server/History/* Sources/Server/CConsoleFiles/*": "Console",
+    "Sources/Server/Settings/* Sources/Programs/warren/Serving/*": "Configuration",
+    "Sources/Clients/LocalCluster/* Sources/Programs/warren/Local/* Chaos/* Cluster/local.sh "
+    "Sources/Clients/ChaosRun/* Sources/Clients/ClientObserver/*": "LocalCluster",
+    "Sources/Clients/FaultProbes/* Sources/Clients/Bench/* Sources/Programs/warren/Measuring/*": "Measuring",
+    "Sources/Clients/Migration/*": "Migration",
+    "Sources/Programs/warren/Storage/*": "Recovery",
+    "Sources/Programs/warren/Deployment/* Cluster/package Cluster/packaging/*": "Deployment",
+    "docs/* README.md": "Manual",
+    "Package.swift Cluster/build* Cluster/common.sh Tests/run Tests/Tools/Lanes/* .ci/* .gitattributes": "Tooling",
+}
+# Maps patterns of source files to patterns of further jobs: planted bugs, applications, and files of another subject.
+JOBS_BY_SOURCE = {
+    "Sources/Machines/Raft/* Sources/Clustering/Replication/* Sources/Clustering/PeerLink/*": "planted-* *-storm",
+    "Sources/Machines/Qu* Sources/Clustering/QueueHost/*": "planted-* *-large_transactions *-retries",
+    "Sources/Clustering/LogStore/* Sources/Programs/Simulat* Tests/Tools/planted-*": "planted-*",
+    "Sources/*/AMQPServer/* Sources/Broker/* Sources/Server/NodeRuntime/*": "applications-* *-gateways",
+    "Sources/Clients/ChaosRun/* Sources/Clients/ClientObserver/*": "*review *-account *-advice",
+    "Sources/*/AMQP10*": "*amqp10*",
+    "Sources/*/Stream*": "*stream*",
+    "Sources/Server/CConsoleFiles/*": "*-local_ui_*",
+    "Sources/Server/Settings/*": "*_settings",
     "docs/* README.md": "*-manual_*",
-    "Package.swift Cluster/build* Cluster/common.sh Tests/run Tests/Tools/Lanes/* .ci/* .gitattributes":
-        "*-build *-runner",
 }
 RECENT_HOURS = 4
 
@@ -99,19 +100,23 @@ def is_in_gate(job: Job) -> bool:
     return not isinstance(job, PlantedBug)
 
 
+def affected(tests_by_source: dict[str, str], change: Change) -> list[str]:
+    return [
+        name for sources, tests in tests_by_source.items()
+        if any(matches(file, sources.split()) for file in change.files) for name in tests.split()]
+
+
 def rank_jobs(jobs: list[Job], change: Change) -> tuple[list[Job], list[Job]]:
     """Returns the jobs whose subject has changed, and the others, each in the order that the commit selects.
 
     Edited files of tests go before all others. A module of Tests/Support is a subject of the files that import it.
     """
-    patterns = [
-        pattern for sources, tests in JOBS_BY_SOURCE.items()
-        if any(matches(file, sources.split()) for file in change.files) for pattern in tests.split()]
+    folders, patterns = affected(FOLDERS_BY_SOURCE, change), affected(JOBS_BY_SOURCE, change)
 
     def sort_key(job: Job) -> tuple[int, bytes]:
         files = job.paths if isinstance(job, ProcessTests) else []
-        is_affected = matches(
-            job.name, patterns) or any(imported_support_files(file) & set(change.files) for file in files)
+        is_affected = matches(job.name, patterns) or any(
+            Path(file).parent.name in folders or imported_support_files(file) & set(change.files) for file in files)
         rank = 0 if set(files) & set(change.files) else 1 if is_affected else 2
         return rank, hashlib.sha256((change.commit + job.name).encode()).digest()
 
