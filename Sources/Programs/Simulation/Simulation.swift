@@ -151,7 +151,7 @@ package final class Simulation {
             random: entropy)
         processByNode[Int(node.rawValue) - 1] = process
         trace.note(node, "start", UInt64(recovered.incarnation.rawValue), UInt64(recovered.report.records))
-        raftChecker.restored(process)
+        raftChecker.recovery.restored(process)
         if let owner = process.shard.directories.localDirectoryOwner, owner != node {
             fail("store owner", "\(node) is refused its own disk, which is recorded as belonging to \(owner)")
         }

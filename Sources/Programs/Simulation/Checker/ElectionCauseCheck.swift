@@ -23,13 +23,10 @@ struct LeaderTerm {
 }
 
 /// Checks that a leader that stays in contact with a majority is not replaced.
-final class ElectionCauseCheck: SimulationComponent {
+final class ElectionCauseCheck: RaftCheck {
     fileprivate static let stablePeriod = Interval.milliseconds(1_500)
 
-    unowned let simulation: Simulation
     var leaderTerms: [GroupID: LeaderTerm] = [:]
-
-    init(_ simulation: Simulation) { self.simulation = simulation }
 
     /// Records the candidacy after a leadership transfer. On a slow disk, it may come long after the leader's request.
     func noteTransfer(to process: SimulatedProcess, _ group: GroupID, in term: Term) {
@@ -47,14 +44,14 @@ final class ElectionCauseCheck: SimulationComponent {
         leaderTerms[group] = LeaderTerm(process: process, term: term, began: simulation.now)
         // A node that is down now may already have reached a later term.
         leaderTerms[group]?.hasRival = nodes.contains {
-            simulation.raftChecker.seen[.init(node: $0, group: group)]?.term ?? .zero > term
+            checker.seen[.init(node: $0, group: group)]?.term ?? .zero > term
         }
         let start = simulation.ago(Self.stablePeriod)
         guard let leaderTerm, !leaderTerm.isOver, !leaderTerm.hasRival, leaderTerm.process !== process,
             leaderTerm.began <= start, leaderTerm.movedAt <= start,
             plan.rawLoss == 0, plan.clientLoss == 0, simulation.isStable(leaderTerm.process, since: start)
         else { return }
-        let voters = simulation.raftChecker.voters(leaderTerm.process, of: group)
+        let voters = checker.voters(leaderTerm.process, of: group)
         guard voters.contains(where: { $0.node == leaderTerm.process.node }),
             !voters.contains(where: { simulation.wasDamaged($0.node) })
         else { return }

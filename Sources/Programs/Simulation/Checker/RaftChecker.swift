@@ -1,48 +1,43 @@
 import LogStore
-import PeerLink
 import Primitives
 import QueueHost
 import Raft
 import Replication
-import Topology
 
-/// Checks Raft's safety and durability invariants after every tick, and passes committed entries to the other checkers.
+/// One lifetime of a replica in a data directory. Its votes and acknowledgements do not bind a successor.
+struct ReplicaInstance: Hashable {
+    var directoryID: StoreID
+    /// See `QueueReplica.since`.
+    var since: UInt64
+}
+
+extension ReplicaInstance {
+    init(_ member: GroupDescriptor.Member) { self.init(directoryID: member.directoryID, since: member.since) }
+}
+
+struct ReplicaTerm: Hashable {
+    var group: GroupID
+    var term: Term
+    var instance: ReplicaInstance
+}
+
+struct StoredReplica: Hashable {
+    var directoryID: StoreID
+    var group: GroupID
+
+    func hash(into hasher: inout Hasher) { hasher.combine(directoryID.low ^ group.rawValue) }
+}
+
+/// Checks one group of Raft's properties. It keeps its own state, and reaches the other checks through `checker`.
+class RaftCheck: SimulationComponent {
+    unowned let simulation: Simulation
+    final var checker: RaftChecker { simulation.raftChecker }
+
+    init(_ simulation: Simulation) { self.simulation = simulation }
+}
+
+/// Passes every tick, start and loss of a disk to the checks of Raft's properties, in a fixed order.
 final class RaftChecker: SimulationComponent {
-    struct GroupTerm: Hashable {
-        var group: GroupID
-        var term: Term
-    }
-
-    /// One lifetime of a replica in a data directory. Its votes and acknowledgements do not bind a successor.
-    struct ReplicaInstance: Hashable {
-        var directoryID: StoreID
-        /// See `QueueReplica.since`.
-        var since: UInt64
-    }
-
-    struct Ballot: Hashable {
-        var group: GroupID
-        var term: Term
-        var voter: ReplicaInstance
-    }
-
-    struct AcknowledgementKey: Hashable {
-        var group: GroupID
-        var term: Term
-        var instance: ReplicaInstance
-    }
-
-    struct EntryID: Hashable {
-        var group: GroupID
-        var index: LogIndex
-        var term: Term
-
-        /// Combining the fields into one number makes hashing three times as fast.
-        func hash(into hasher: inout Hasher) {
-            hasher.combine(index.rawValue ^ group.rawValue << 40 ^ term.rawValue << 52)
-        }
-    }
-
     struct Replica: Hashable {
         var node: NodeID
         var group: GroupID
@@ -50,65 +45,37 @@ final class RaftChecker: SimulationComponent {
         func hash(into hasher: inout Hasher) { hasher.combine(group.rawValue << 8 ^ UInt64(node.rawValue)) }
     }
 
-    struct StoredReplica: Hashable {
-        var directoryID: StoreID
-        var group: GroupID
-
-        func hash(into hasher: inout Hasher) { hasher.combine(directoryID.low ^ group.rawValue) }
-    }
-
-    /// The term and the acknowledgement that a replica has sent to its peers, and must still have after a crash.
-    struct Promise {
-        var term = Term.zero
-        var acknowledged = LogIndex.zero
-        var acknowledgedTerm = Term.zero
-    }
-
-    struct Committed {
-        var term: Term
-        /// The term of the first replica that knew of the commit. Every leader of a later term must have the entry.
-        var commitSeenInTerm: Term
-        /// The CRC32C of the whole entry, once some replica has applied it.
-        var checksum: UInt32?
-    }
-
     unowned let simulation: Simulation
-    var leaders: [GroupTerm: NodeID] = [:]
-    var votes: [Ballot: NodeID] = [:]
-    /// The start time of the process that requested votes in each term.
-    var candidacies: [Ballot: Instant] = [:]
-    /// The highest index that each replica has acknowledged to the leader of a term.
-    var acknowledgements: [AcknowledgementKey: LogIndex] = [:]
-    /// The restarted peers that each shard of each node has met since its last observed tick.
-    var restarts: [NodeID: [Int: [PeerIdentity]]] = [:]
-    var configurations: [GroupID: [GroupConfiguration]] = [:]
-    var entries: [EntryID: (checksum: UInt32, previous: Term?)] = [:]
-    /// The entries that no replica has applied yet. They are kept because a replica's own copy may become unreadable.
-    var unapplied: [EntryID: Entry] = [:]
-    var promises: [StoredReplica: Promise] = [:]
     /// The `QueueReplica.since` of the replica that each data directory currently holds.
-    var instances: [StoredReplica: UInt64] = [:]
-    var removedReplicas = RemovedReplicas()
-    var rolledBack: Set<StoreID> = []
-    var lostDirectories: Set<StoreID> = []
-    /// The incarnation and start time of each node's newest process that has had a peer link.
-    var linkedProcesses: [NodeID: (incarnation: Incarnation, since: Instant)] = [:]
-    /// All applied entries, kept only in runs that may lose committed entries.
-    var appliedEntries: [GroupID: [Entry]] = [:]
-    /// The end of each group's longest surviving log, from the loss of a majority until the next election.
-    var longestLogEnds: [GroupID: (index: LogIndex, term: Term)] = [:]
-    var committed: [GroupID: [Committed]] = [:]
-    var seen: [Replica: ReplicaState] = [:]
-    /// Leaders that have committed nothing in their term.
-    var uncommitted: Set<Replica> = []
-    var disks: [StoreID: DiskLog] = [:]
-    var bounds: BoundsCheck
-    let elections: ElectionCauseCheck
+    private var instances: [StoredReplica: UInt64] = [:]
+    private var removedReplicas = RemovedReplicas()
+    private(set) var seen: [Replica: ReplicaState] = [:]
 
-    init(_ simulation: Simulation) {
-        self.simulation = simulation
-        bounds = BoundsCheck(simulation)
-        elections = ElectionCauseCheck(simulation)
+    lazy var bounds = BoundsCheck(simulation)
+    private(set) lazy var elections = ElectionCauseCheck(simulation)
+    private(set) lazy var electionSafety = ElectionSafetyCheck(simulation)
+    private(set) lazy var acknowledgements = AcknowledgementCheck(simulation)
+    private(set) lazy var logSafety = LogSafetyCheck(simulation)
+    private(set) lazy var membership = MembershipChangeCheck(simulation)
+    private(set) lazy var recovery = RecoveryCheck(simulation)
+    private lazy var events = ShardEventCheck(simulation)
+
+    var committed: [GroupID: [Committed]] { logSafety.committed }
+    var configurations: [GroupID: [GroupConfiguration]] { membership.configurations }
+
+    init(_ simulation: Simulation) { self.simulation = simulation }
+
+    func instance(of group: GroupID, in process: SimulatedProcess) -> ReplicaInstance {
+        instance(of: group, on: process.shard.directoryID)
+    }
+
+    func instance(of group: GroupID, on directoryID: StoreID) -> ReplicaInstance {
+        let since = instances[StoredReplica(directoryID: directoryID, group: group)] ?? 0
+        return ReplicaInstance(directoryID: directoryID, since: since)
+    }
+
+    func voters(_ process: SimulatedProcess, of group: GroupID) -> [GroupDescriptor.Member] {
+        process.configurations(of: group).last?.descriptor.members.filter { $0.role == .voter } ?? []
     }
 
     // MARK: Ticks
@@ -116,29 +83,45 @@ final class RaftChecker: SimulationComponent {
     /// Checks the output of a shard's tick, before any of it is written or sent.
     func observe(_ process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) {
         queueChecker.takeovers.observe(process)
-        guard checkTick(process, shard, output) else { return }
-        var truncated: [GroupID: LogIndex] = [:]
-        for record in output.records {
-            guard case .truncate(let group, let from) = record else { continue }
-            truncated[group] = min(truncated[group] ?? from, from)
-            checkTruncation(process, group, from)
+        bounds.checkTick(of: process, shard, output)
+        if !recovery.rolledBack.isEmpty, process.shard.trust.comparesLogs, process.shard.trust.state == .trusted {
+            recovery.accept(process)
         }
-        stage(process, output)
+        // The checker has discarded the log of a stranded witness. That process must never write an entry.
+        if process.node == directories.strandedWitness {
+            for case .entry(let entry) in output.records {
+                fail(
+                    "histories never merge",
+                    "\(process.node) writes \(entry.index) of \(entry.group) into its old history")
+            }
+            return
+        }
+        var truncated: [GroupID: LogIndex] = [:]
+        for case .truncate(let group, let from) in output.records {
+            truncated[group] = min(truncated[group] ?? from, from)
+            acknowledgements.checkTruncation(process, group, from)
+        }
+        acknowledgements.stage(process, output)
         for record in output.records {
+            let replica = StoredReplica(directoryID: process.shard.directoryID, group: record.group)
             switch record {
-            case .entry(let entry): checkAppendedEntry(process, entry, isCertain: truncated[entry.group] == nil)
+            case .entry(let entry):
+                logSafety.checkAppendedEntry(process, entry, isCertain: truncated[entry.group] == nil)
             case .truncate(let group, let from):
                 if seen[Replica(node: process.node, group: group)]?.configurationIndex ?? .zero >= from {
                     simulation.coverage.add(.truncatedConfiguration)
                 }
-                lowerPromise(StoredReplica(directoryID: process.shard.directoryID, group: group), below: from)
-            case .groupCreated(let group, let bytes): created(group, bytes, process)
+                recovery.lowerPromise(replica, below: from)
+            case .groupCreated(let group, let bytes):
+                instances[replica] = (try? GroupDescriptor(decoding: bytes))?.revision ?? 0
+                // Replaying old metadata at startup may recreate a removed replica with an empty log. Peers ignore it.
+                electionSafety.forgetVotes(of: instance(of: group, in: process), in: group)
             case .groupRemoved(let group, _):
-                removedReplicas.noteRemoval(
-                    instance(of: group, in: process),
-                    StoredReplica(directoryID: process.shard.directoryID, group: group), ticket: output.ticket)
-                checkRemoval(of: group, process)
-                forget(group, at: process)
+                removedReplicas.noteRemoval(instance(of: group, in: process), replica, ticket: output.ticket)
+                membership.checkRemoval(of: group, process)
+                recovery.forget(replica)
+                instances[replica] = nil
+                seen[Replica(node: process.node, group: group)] = nil
             default: break
             }
         }
@@ -153,7 +136,7 @@ final class RaftChecker: SimulationComponent {
                 checkSentMessage(item, from: process, to: to, truncated: truncated[item.group])
             }
         }
-        for event in output.events { observe(event, process) }
+        for event in output.events { events.observe(event, process) }
         let groups =
             plan.load.idleQueues < ActiveGroups.minimumIdleQueues
             ? shard.replicaGroups
@@ -164,7 +147,7 @@ final class RaftChecker: SimulationComponent {
             let replica = Replica(node: process.node, group: group)
             let before = seen.updateValue(state, forKey: replica)
             guard state != before else { continue }
-            checkStateChange(process, state, from: before)
+            logSafety.checkStateChange(process, state, from: before)
             if let violation = shard.inspector.checkInvariants(of: group) ?? shard.queues.checkInvariants(of: group) {
                 fail("internal state", "\(process.node), \(group): \(violation)")
             }
@@ -172,7 +155,7 @@ final class RaftChecker: SimulationComponent {
         if shard.number == 0, let violation = shard.startHistories.checkInvariants() {
             fail("internal state", "\(process.node): \(violation)")
         }
-        forgetRestarted(at: process, shard)
+        acknowledgements.forgetRestarted(at: process, shard)
     }
 
     /// Whether the current replica has the acknowledged entry on disk. With a fast disk, it can acknowledge entries
@@ -181,49 +164,17 @@ final class RaftChecker: SimulationComponent {
         guard case .appendReply(let reply)? = item.raftMessage, reply.isAccepted,
             let state = process.state(of: item.group), state.term == reply.term
         else { return false }
-        return isOnDisk(process, item.group, reply.index)
+        return acknowledgements.isOnDisk(process, item.group, reply.index)
     }
 
-    private func forget(_ group: GroupID, at process: SimulatedProcess) {
-        promises[StoredReplica(directoryID: process.shard.directoryID, group: group)] = nil
-        instances[StoredReplica(directoryID: process.shard.directoryID, group: group)] = nil
-        seen[Replica(node: process.node, group: group)] = nil
-    }
-
-    // MARK: Raft
-
-    /// - Parameter isCertain: whether the preceding entry is unchanged since this one was appended.
-    private func checkAppendedEntry(_ process: SimulatedProcess, _ entry: Entry, isCertain: Bool) {
-        // Entries that arrive with a snapshot may appear in the log after a restart during the transfer. Above the
-        // commit index, log matching holds again only when all of them are known to be committed.
-        let state = process.state(of: entry.group)
-        let isLogMatchingChecked =
-            state.map { $0.mayVote && $0.isLogVerified || entry.index <= $0.commit.next } ?? false
-        let isInOwnLog = isLogMatchingChecked && process.term(of: entry.group, at: entry.index) == entry.term
-        let previous = isCertain && isInOwnLog ? process.term(of: entry.group, at: entry.index - 1) : nil
-        let key = EntryID(group: entry.group, index: entry.index, term: entry.term)
-        guard let recorded = entries[key] else {
-            entries[key] = (entry.header.checksum, previous)
-            unapplied[key] = entry
-            return
+    /// Records a late vote or acknowledgement of a removed replica. It counts for that replica, not its successor.
+    private func noteLateReply(_ item: PeerPayloadItem, from instance: ReplicaInstance, to node: NodeID) {
+        switch item.raftMessage {
+        case .voteReply(let reply) where reply.isGranted:
+            electionSafety.noteLateVote(ReplicaTerm(group: item.group, term: reply.term, instance: instance), for: node)
+        case .appendReply(let reply): acknowledgements.record(reply, by: instance, in: item.group)
+        default: break
         }
-        if recorded.checksum != entry.header.checksum {
-            fail("log matching", "\(process.node) has another \(key.index) of \(key.term) in \(key.group)")
-        }
-        guard let previous else { return }
-        if let expected = recorded.previous, expected != previous {
-            fail(
-                "log matching",
-                "before \(key.index) of \(key.term) in \(key.group) \(process.node) has one of \(previous), "
-                    + "another replica one of \(expected)")
-        }
-        entries[key]?.previous = previous
-    }
-
-    private func lowerPromise(_ replica: StoredReplica, below index: LogIndex) {
-        guard let promise = promises[replica], promise.acknowledged >= index else { return }
-        // Earlier entries were durable too, but only the last acknowledged one is tracked.
-        promises[replica]?.acknowledged = .zero
     }
 
     private func checkSentMessage(
@@ -240,23 +191,20 @@ final class RaftChecker: SimulationComponent {
         case .vote(let vote):
             // The candidate's own vote binds it only once it leads.
             revealedTerm = Term(vote.term.rawValue - 1)
-            checkCandidacy(of: process, item.group, in: vote.term)
+            electionSafety.checkCandidacy(of: process, item.group, in: vote.term)
             elections.leaderTerms[item.group]?.recordChallenge(in: vote.term, at: now)
             if vote.isTransfer { elections.noteTransfer(to: process, item.group, in: vote.term) }
         case .voteReply(let reply):
             revealedTerm = reply.term
-            if reply.isGranted { voted(item.group, reply.term, voter: process, for: node) }
+            if reply.isGranted { electionSafety.voted(item.group, reply.term, voter: process, for: node) }
         case .append(let append): revealedTerm = append.term
         case .appendReply(let reply):
             revealedTerm = reply.term
-            acknowledged(reply, by: process, in: item.group)
+            acknowledgements.record(reply, by: instance(of: item.group, in: process), in: item.group)
             let survivesTruncation = truncated.map { reply.index < $0 } ?? true
-            if survivesTruncation { checkAcknowledgement(reply, of: process, in: item.group) }
-            if reply.isAccepted, survivesTruncation, reply.index > promises[replica]?.acknowledged ?? .zero,
-                let term = process.term(of: item.group, at: reply.index)
-            {
-                promises[replica, default: Promise()].acknowledged = reply.index
-                promises[replica, default: Promise()].acknowledgedTerm = term
+            if survivesTruncation {
+                acknowledgements.checkAcknowledgement(reply, of: process, in: item.group)
+                recovery.noteAcknowledgement(reply, of: replica, in: process)
             }
         case .timeoutNow(let term):
             revealedTerm = term
@@ -270,134 +218,42 @@ final class RaftChecker: SimulationComponent {
             }
         }
         // Messages that waited for a sync while the group was deleted are not binding.
-        guard process.state(of: item.group) != nil else { return }
-        if revealedTerm > promises[replica]?.term ?? .zero { promises[replica, default: Promise()].term = revealedTerm }
+        if process.state(of: item.group) != nil { recovery.noteTerm(revealedTerm, of: replica) }
     }
 
-    func voted(_ group: GroupID, _ term: Term, voter: SimulatedProcess, for candidate: NodeID) {
-        let ballot = Ballot(group: group, term: term, voter: instance(of: group, in: voter))
-        if let recorded = votes[ballot], recorded != candidate {
-            fail("vote uniqueness", "\(voter.node) voted for \(recorded) and for \(candidate) in \(term) of \(group)")
-        }
-        votes[ballot] = candidate
+    func synced(_ ticket: UInt64, on directoryID: StoreID) {
+        acknowledgements.synced(ticket, on: directoryID)
+        removedReplicas.synced(ticket, on: directoryID, at: now)
     }
 
-    func becameLeader(_ process: SimulatedProcess, _ group: GroupID, _ term: Term) {
-        simulation.totals.elections += 1
-        simulation.trace.log("\(process.node) leads \(group) in \(term)")
-        elections.checkCause(process, group, term)
-        let key = GroupTerm(group: group, term: term)
-        if let recorded = leaders[key] {
-            fail("one leader per term", "\(recorded) and \(process.node) lead \(group) in \(term)")
+    // MARK: Processes and data directories
+
+    func recovered(_ node: NodeID, _ recoveredDirectory: RecoveredDirectory) {
+        if !recoveredDirectory.mayVote {
+            guard simulation.lostNode == node else { return fail("recovery", "\(node) lost records to a crash") }
+            // The node no longer votes, so no group relies on its acknowledgements.
+            recovery.forgetPromises(of: recoveredDirectory.directoryID)
         }
-        leaders[key] = process.node
-        checkOwnVote(of: process, group, in: term)
-        // A group that was deleted in the same tick has no log any more.
-        guard let state = process.state(of: group) else { return }
-        checkElection(process, state, in: term)
-        checkFirstLeader(process, group, in: term)
-        let base = Int(process.base(of: group).rawValue)
-        for (position, entry) in (committed[group] ?? []).enumerated()
-        where position >= base && entry.commitSeenInTerm < term {
-            let index = LogIndex(UInt64(position) + 1)
-            let leaderEntryTerm = process.term(of: group, at: index)
-            guard leaderEntryTerm == entry.term else {
-                fail(
-                    "leader completeness",
-                    "\(process.node) leads \(group) in \(term) without committed \(index) of \(entry.term); it has "
-                        + (leaderEntryTerm.map { "\($0)" } ?? "nothing"))
-                return
-            }
+        acknowledgements.recovered(recoveredDirectory)
+        removedReplicas.restarted(on: recoveredDirectory.directoryID)
+        seen = seen.filter { $0.key.node != node }
+        for group in recoveredDirectory.groups {
+            guard let created = group.created.flatMap({ try? GroupDescriptor(decoding: $0) }) else { continue }
+            instances[StoredReplica(directoryID: recoveredDirectory.directoryID, group: group.group)] = created.revision
         }
-        uncommitted.insert(Replica(node: process.node, group: group))
-        faults.leaderAdvanced(process, isFirstCommit: false)
+        recovery.checkPromises(of: node, recoveredDirectory)
     }
 
-    // MARK: Commits
-
-    private func checkStateChange(_ process: SimulatedProcess, _ state: ReplicaState, from before: ReplicaState?) {
-        let group = state.group
-        if let before {
-            if state.term < before.term { fail("monotone term", "\(process.node) in \(group)") }
-            if state.commit < before.commit { fail("monotone commit", "\(process.node) in \(group)") }
-            if state.applied < before.applied { fail("monotone apply", "\(process.node) in \(group)") }
-        }
-        if state.role == .leader, let before, before.role == .leader, before.term == state.term,
-            state.commit > before.commit, process.term(of: group, at: state.commit) != state.term
-        {
-            fail(
-                "commit rule",
-                "\(process.node) leads \(group) in \(state.term), commits \(state.commit) of an earlier term by itself"
-            )
-        }
-        if state.role == .leader, let before, state.commit > before.commit,
-            uncommitted.remove(Replica(node: process.node, group: group)) != nil
-        {
-            faults.leaderAdvanced(process, isFirstCommit: true)
-        }
-        if let before {
-            checkCommit(process, state, from: before)
-            if before.role == .leader, state.role != .leader, state.term == before.term {
-                elections.leaderTerms[group]?.recordStepDown(process.node, in: state.term)
-            }
-        }
-        if state.applied > state.commit { fail("apply after commit", "\(process.node) in \(group)") }
-        var committedEntries: [Committed] = []
-        swap(&committedEntries, &committed[group, default: []])
-        let base = process.base(of: group)
-        if base.rawValue > UInt64(committedEntries.count) {
-            fail("snapshot", "\(process.node) has one of \(group) at \(base), committed is \(committedEntries.count)")
-            return
-        }
-        var index = max(before?.commit ?? .zero, base).next
-        while index <= state.commit {
-            let term = process.term(of: group, at: index) ?? .zero
-            let position = Int(index.rawValue) - 1
-            if position < committedEntries.count {
-                if committedEntries[position].term != term {
-                    fail(
-                        "state machine safety",
-                        "\(process.node) commits \(index) of \(term) in \(group), committed was that of "
-                            + "\(committedEntries[position].term)")
-                }
-            } else {
-                committedEntries.append(Committed(term: term, commitSeenInTerm: state.term))
-            }
-            index = index.next
-        }
-        index = max(before?.applied ?? .zero, base).next
-        while index <= state.applied && simulation.failure == nil {
-            bounds.noteApplied(index, of: group, at: process)
-            checkAppliedEntry(process, group, index, &committedEntries[Int(index.rawValue) - 1])
-            index = index.next
-        }
-        committed[group] = committedEntries
-        checkConfigurations(process, state, from: before)
+    func hasVotedOrAcknowledged(_ directoryID: StoreID) -> Bool {
+        acknowledgements.highest.keys.contains { $0.group == .topology && $0.instance.directoryID == directoryID }
+            || electionSafety.votes.keys.contains { $0.group == .topology && $0.instance.directoryID == directoryID }
     }
 
-    private func checkAppliedEntry(
-        _ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex, _ committed: inout Committed
-    ) {
-        let checksum: UInt32
-        if let location = process.location(of: group, at: index) {
-            checksum = location.checksum
-        } else if let entry = process.shard(of: group).inspector.entryInMemory(of: group, at: index) {
-            checksum = CRC32C.checksum(entry.bytes)
-        } else {
-            return fail("checker", "\(process.node) applied \(index) of \(group), which cannot be found")
-        }
-        if let recorded = committed.checksum {
-            if recorded != checksum {
-                fail("state machine safety", "\(process.node) applied another \(index) of \(group)")
-            }
-            return
-        }
-        committed.checksum = checksum
-        let key = EntryID(group: group, index: index, term: committed.term)
-        guard let entry = unapplied.removeValue(forKey: key) else {
-            return fail("checker", "\(process.node) applied \(index) of \(group), which was never appended")
-        }
-        if plan.disks.losesEntries { appliedEntries[group, default: []].append(entry) }
-        if group == .topology { simulation.metadataChecker.apply(entry) } else { queueChecker.apply(entry) }
+    /// Records that directories were rolled back without a witness, so the cluster continues from the surviving logs.
+    func restored(_ directories: [StoreID], _ surviving: SurvivingReplicas) {
+        for directoryID in directories { recovery.forgetPromises(of: directoryID) }
+        electionSafety.forgetVotes(on: directories)
+        logSafety.lostMajority([], surviving)
+        queueChecker.forgetMessages(lostWith: surviving)
     }
 }

@@ -4,24 +4,22 @@ import Replication
 /// Tracks removed replicas whose last messages are still waiting for the sync of the removal record.
 struct RemovedReplicas {
     private struct Removal {
-        var instance: RaftChecker.ReplicaInstance
+        var instance: ReplicaInstance
         var ticket: UInt64
         var durableAt: Instant?
     }
 
-    private var removals: [RaftChecker.StoredReplica: Removal] = [:]
-    private var unsyncedRemovals: [RaftChecker.StoredReplica] = []
+    private var removals: [StoredReplica: Removal] = [:]
+    private var unsyncedRemovals: [StoredReplica] = []
 
     /// - Parameter ticket: identifies the batch of log records that contains the removal.
-    mutating func noteRemoval(
-        _ instance: RaftChecker.ReplicaInstance, _ replica: RaftChecker.StoredReplica, ticket: UInt64
-    ) {
+    mutating func noteRemoval(_ instance: ReplicaInstance, _ replica: StoredReplica, ticket: UInt64) {
         removals[replica] = Removal(instance: instance, ticket: ticket)
         unsyncedRemovals.append(replica)
     }
 
     /// Returns the removed replica to which an outgoing message belongs, or nil if it is the current replica's.
-    func sender(_ replica: RaftChecker.StoredReplica, at now: Instant) -> RaftChecker.ReplicaInstance? {
+    func sender(_ replica: StoredReplica, at now: Instant) -> ReplicaInstance? {
         guard let removal = removals[replica] else { return nil }
         // The loop needs one pass to handle the sync, and no peer can know the successor that soon.
         return removal.durableAt.map { now - $0 < .milliseconds(1) } ?? true ? removal.instance : nil

@@ -17,7 +17,7 @@ struct SurvivingReplicas {
     private var replicas: [GroupID: [SurvivingReplica]] = [:]
     /// Every surviving log of each group, including those of replicas that cannot vote.
     private var groups: [GroupID: [RecoveredGroup]] = [:]
-    private var entries: Set<RaftChecker.EntryID> = []
+    private var entries: Set<EntryID> = []
 
     /// Whether a surviving disk is an older copy, so that every group may have lost entries.
     private let hasOlderCopy: Bool
@@ -32,7 +32,7 @@ struct SurvivingReplicas {
             for group in contents.groups.map(\.recovered) {
                 groups[group.group, default: []].append(group)
                 for entry in group.retained + group.entries {
-                    entries.insert(RaftChecker.EntryID(group: group.group, index: entry.index, term: entry.term))
+                    entries.insert(EntryID(group: group.group, index: entry.index, term: entry.term))
                 }
                 guard let losses = GroupLosses(group, directoryID: contents.directoryID, lost: lost) else { continue }
                 replicas[group.group, default: []].append(SurvivingReplica(node: node, found: group, losses: losses))
@@ -46,7 +46,7 @@ struct SurvivingReplicas {
         hasOlderCopy || replicas[group]?.contains { $0.losses.quorumState != .keepsQuorum } ?? (groups[group] == nil)
     }
 
-    func has(_ name: RaftChecker.EntryID) -> Bool { entries.contains(name) }
+    func has(_ name: EntryID) -> Bool { entries.contains(name) }
 
     /// The undamaged replica with the most up-to-date log. It has every committed entry that the others have.
     func longest(of group: GroupID) -> SurvivingReplica? {
@@ -64,7 +64,7 @@ struct SurvivingReplicas {
     }
 
     /// The number of committed entries in the longest log. If no replica can lead, any surviving log counts.
-    func count(of committed: [RaftChecker.Committed], in group: GroupID) -> Int {
+    func count(of committed: [Committed], in group: GroupID) -> Int {
         let logs = longestCopy(of: group).map { [$0] } ?? longest(of: group).map { [$0.found] } ?? groups[group] ?? []
         return logs.map { count(of: committed, in: $0) }.max() ?? 0
     }
@@ -79,7 +79,7 @@ struct SurvivingReplicas {
         return isRestoredCluster ? groups[group]?.max { end($0) < end($1) } : nil
     }
 
-    private func count(of committed: [RaftChecker.Committed], in found: RecoveredGroup) -> Int {
+    private func count(of committed: [Committed], in found: RecoveredGroup) -> Int {
         var count = min(Int(found.snapshot?.index.rawValue ?? 0), committed.count)
         for entry in found.usableEntries {
             guard count < committed.count, committed[count].term == entry.term else { break }

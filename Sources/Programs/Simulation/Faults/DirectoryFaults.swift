@@ -66,7 +66,7 @@ final class DirectoryFaults: SimulationComponent {
         let directoryID = simulation.volume(of: node).directoryID
         simulation.discardDisk(of: node, for: Volume())
         forget(node)
-        if let directoryID { simulation.raftChecker.lost(directoryID) }
+        if let directoryID { simulation.raftChecker.recovery.lost(directoryID) }
         replaceUndetectedDisks()
         if plan.clocks.mayBeSlow && random.oneIn(2) { slowClock(of: node) }
         simulation.coverage.add(.diskLoss)
@@ -185,7 +185,7 @@ final class DirectoryFaults: SimulationComponent {
     /// Restarts a node on its replacement directory after peers refused the old one permanently, as an operator would.
     func replaceRefused(_ process: SimulatedProcess) {
         let node = process.node
-        simulation.raftChecker.checkRetirement(of: process.shard.directoryID, at: node)
+        simulation.raftChecker.membership.checkRetirement(of: process.shard.directoryID, at: node)
         simulation.crash(node, isPowerLoss: false)
         simulation.trace.note(node, "given up", 0, 0)
         simulation.coverage.add(.retiredStore)
@@ -232,7 +232,7 @@ final class DirectoryFaults: SimulationComponent {
     /// Replaces the disk of a stopped node with an older copy.
     func restore(_ copy: Volume, on node: NodeID) {
         simulation.trace.note(node, "put back", 0, 0)
-        simulation.raftChecker.noteRollback(copy.directoryID)
+        simulation.raftChecker.recovery.noteRollback(copy.directoryID)
         if let directoryID = copy.directoryID { rolledBack.insert(directoryID) }
         simulation.discardDisk(of: node, for: copy)
         simulation.coverage.add(.olderCopy)
@@ -283,7 +283,7 @@ final class DirectoryFaults: SimulationComponent {
         next.minimumIncarnation = Incarnation(process.shard.incarnation.rawValue + 1)
         simulation.discardDisk(of: node, for: next)
         forget(node)
-        simulation.raftChecker.lost(process.shard.directoryID)
+        simulation.raftChecker.recovery.lost(process.shard.directoryID)
         simulation.coverage.add(.setAside)
         restart(node)
     }

@@ -73,7 +73,7 @@ struct MajorityLoss: SimulationComponent {
         }
         let order = ForcedRecovery.lost(lost)
         for node in survivors.sorted() { recover(node, by: order) }
-        simulation.raftChecker.lostMajority(lostStores, surviving)
+        simulation.raftChecker.logSafety.lostMajority(lostStores, surviving)
         simulation.rounds.restart()
         queueChecker.abandoned.formUnion(
             topology.groups.filter { !$0.isTransient && !survives($0, of: surviving) }.map(\.group))

@@ -22,7 +22,7 @@ extension SimulatedProcess {
         refused[remote.shard.directoryID] = refusal == nil ? nil : remote.shard.incarnation
         if refusal.map({ $0.code != .retired && $0.known == nil }) ?? shard.rollbacks.suspects(remote.identity) {
             // The node's earlier acknowledgements no longer count.
-            simulation.raftChecker.restarted(remote, at: self)
+            simulation.raftChecker.acknowledgements.restarted(remote, at: self)
         }
         if let refusal { return refusal }
         if !peers.contains(remote.node) {
@@ -69,13 +69,13 @@ extension SimulatedProcess {
     private func recordPeerProcess(_ remote: SimulatedProcess) {
         // A node whose own disk was also rolled back cannot detect the peer's rollback.
         if !simulation.directories.undetectedRollbacks.contains(node) && !shard.rollbacks.suspects(remote.identity) {
-            simulation.raftChecker.linked(remote)
+            simulation.raftChecker.recovery.linked(remote)
             // Once a peer is admitted, it is too late to detect its rollback.
             simulation.directories.undetectedRollbacks.remove(remote.node)
         }
         guard lastLinkedProcess[remote.node] != remote.identity else { return }
         lastLinkedProcess[remote.node] = remote.identity
-        simulation.raftChecker.restarted(remote, at: self)
+        simulation.raftChecker.acknowledgements.restarted(remote, at: self)
     }
 
     // MARK: Links

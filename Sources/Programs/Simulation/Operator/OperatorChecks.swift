@@ -20,7 +20,7 @@ struct OperatorChecks {
 
     mutating func created(_ queue: QueueRecord, by entry: Entry, in simulation: Simulation) {
         let isFromSurvivingLog =
-            recovered?.has(RaftChecker.EntryID(group: .topology, index: entry.index, term: entry.term)) ?? false
+            recovered?.has(EntryID(group: .topology, index: entry.index, term: entry.term)) ?? false
         guard let earlier = declaredQueues.updateValue(queue, forKey: queue.group), earlier != queue,
             !isFromSurvivingLog
         else { return }
@@ -65,7 +65,7 @@ struct OperatorChecks {
                     $0.directoryID == member.directoryID && $0.role == .voter
                 }
                 return (member.role == .voter || isPromoted == true)
-                    && !simulation.raftChecker.lostDirectories.contains(member.directoryID)
+                    && !simulation.raftChecker.membership.lostDirectories.contains(member.directoryID)
             }
             let running = voters.count { simulation.process($0.node)?.shard.directoryID == $0.directoryID }
             let (actualTolerance, reported) = (

@@ -32,9 +32,8 @@ struct StorageScenarios: SimulationComponent {
             network.setSlowness(factor, node, lagging)
         }
         try queue.publish(through: lagging, invariant: invariant, within: .seconds(5))
-        let electionWins = simulation.raftChecker.leaders.count {
-            $0.key.group == queue.group && $0.key.term > term && $0.value == leader
-        }
+        let leaders = simulation.raftChecker.electionSafety.leaders[queue.group] ?? [:]
+        let electionWins = leaders.count { $0.key > term && $0.value == leader }
         try script.require(electionWins <= 1, invariant: invariant, "\(leader) was elected \(electionWins) more times")
     }
 

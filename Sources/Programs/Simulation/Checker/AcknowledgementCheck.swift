@@ -1,4 +1,5 @@
 import LogStore
+import PeerLink
 import Primitives
 import Raft
 import Replication
@@ -73,7 +74,16 @@ struct DiskLog {
     }
 }
 
-extension RaftChecker {
+/// Checks that acknowledged entries are on disk and stay there, and that a leader commits only what a majority has.
+final class AcknowledgementCheck: RaftCheck {
+    /// The highest index that each replica has acknowledged to the leader of a term.
+    private(set) var highest: [ReplicaTerm: LogIndex] = [:]
+    /// The restarted peers that each shard of each node has met since its last observed tick.
+    private var restarts: [NodeID: [Int: [PeerIdentity]]] = [:]
+    private(set) var disks: [StoreID: DiskLog] = [:]
+
+    func recovered(_ directory: RecoveredDirectory) { disks[directory.directoryID] = DiskLog(directory) }
+
     func stage(_ process: SimulatedProcess, _ output: ShardOutput) {
         var records: [DiskLog.Record] = []
         for record in output.records {
@@ -97,10 +107,7 @@ extension RaftChecker {
         if !records.isEmpty { disks[process.shard.directoryID]?.stage(records, ticket: output.ticket) }
     }
 
-    func synced(_ ticket: UInt64, on directoryID: StoreID) {
-        disks[directoryID]?.synced(ticket)
-        removedReplicas.synced(ticket, on: directoryID, at: now)
-    }
+    func synced(_ ticket: UInt64, on directoryID: StoreID) { disks[directoryID]?.synced(ticket) }
 
     /// Whether the entry that the replica has at `index` is on its disk, by itself or covered by a snapshot.
     func isOnDisk(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) -> Bool {
@@ -122,15 +129,67 @@ extension RaftChecker {
             "\(process.node) acknowledges \(reply.index)\(term) in \(group), and its disk has \(termOnDisk)")
     }
 
+    func record(_ reply: AppendReply, by instance: ReplicaInstance, in group: GroupID) {
+        guard reply.isAccepted, reply.mayVote else { return }
+        let key = ReplicaTerm(group: group, term: reply.term, instance: instance)
+        highest[key] = max(highest[key] ?? .zero, reply.index)
+    }
+
+    /// Checks that a committed entry is durable in a majority of the data directories in the leader's configuration.
+    func checkCommit(_ process: SimulatedProcess, _ state: ReplicaState, from before: ReplicaState) {
+        guard before.role == .leader, state.term == before.term, state.commit > before.commit,
+            // A configuration that was proposed in the same tick did not apply to this commit.
+            state.configurationIndex <= state.commit || state.configurationIndex == before.configurationIndex
+        else { return }
+        let voters = checker.voters(process, of: state.group)
+        let ownInstance = checker.instance(of: state.group, in: process)
+        let holders = voters.filter { voter in
+            if ReplicaInstance(voter) == ownInstance { return isOnDisk(process, state.group, state.commit) }
+            let key = ReplicaTerm(group: state.group, term: state.term, instance: ReplicaInstance(voter))
+            return highest[key] ?? .zero >= state.commit
+        }
+        if holders.count < voters.count / 2 + 1 {
+            fail(
+                "commit quorum",
+                "\(process.node) commits \(state.commit) of \(state.group) by \(holders.map(\.node)) of "
+                    + "\(voters.map(\.node)) disks")
+        }
+    }
+
     /// Checks that entries acknowledged in this term are not truncated. Rolled-back disks are exempt.
     func checkTruncation(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) {
-        guard let state = process.state(of: group), state.mayVote, !rolledBack.contains(process.shard.directoryID)
+        guard let state = process.state(of: group), state.mayVote,
+            !checker.recovery.rolledBack.contains(process.shard.directoryID)
         else { return }
-        let key = AcknowledgementKey(group: group, term: state.term, instance: instance(of: group, in: process))
-        if let acknowledged = acknowledgements[key], acknowledged >= index {
+        let key = ReplicaTerm(group: group, term: state.term, instance: checker.instance(of: group, in: process))
+        if let acknowledged = highest[key], acknowledged >= index {
             fail(
                 "acknowledged entries stay",
                 "\(process.node) drops \(index) of \(group), acknowledged up to \(acknowledged) in \(state.term)")
         }
     }
+
+    /// Records that a leader has met or refused a new process of a node. The acknowledgements of the node's earlier
+    /// processes in this term no longer count until the new one repeats them.
+    func restarted(_ process: SimulatedProcess, at leader: SimulatedProcess) {
+        restarts[leader.node, default: [:]][0, default: []].append(process.identity)
+    }
+
+    /// Voids the acknowledgements of restarted peers after the tick, whose commits may still have relied on them.
+    func forgetRestarted(at leader: SimulatedProcess, _ shard: Shard) {
+        for process in restarts[leader.node]?.removeValue(forKey: shard.number) ?? [] {
+            // The worker shards learn of the restart from this tick of the main shard.
+            for worker in leader.workers where shard.number == 0 {
+                restarts[leader.node]?[worker.shard.number, default: []].append(process)
+            }
+            guard !leader.shard.directories.isRetired(process.directoryID, of: process.node) else { continue }
+            for group in shard.replicaGroups {
+                guard let state = shard.replicaState(of: group), state.role == .leader else { continue }
+                let instance = checker.instance(of: group, on: process.directoryID)
+                highest[ReplicaTerm(group: group, term: state.term, instance: instance)] = nil
+            }
+        }
+    }
+
+    func forget(_ groups: Set<GroupID>) { highest = highest.filter { !groups.contains($0.key.group) } }
 }

@@ -3,10 +3,11 @@ import Raft
 import Replication
 import Topology
 
-extension RaftChecker {
+/// Checks that a shard reports no failure that the injected faults do not explain, and traces its other events.
+final class ShardEventCheck: RaftCheck {
     func observe(_ event: ShardEvent, _ process: SimulatedProcess) {
         switch event {
-        case .becameLeader(let group, let term, _): becameLeader(process, group, term)
+        case .becameLeader(let group, let term, _): checker.electionSafety.becameLeader(process, group, term)
         // A damaged disk may have lost entries that it had acknowledged.
         case .violation(_, .forgotAcknowledged(let node, _)) where simulation.wasDamaged(node): break
         case .violation(let group, let violation): fail("Raft core", "\(process.node) in \(group): \(violation)")
@@ -17,7 +18,7 @@ extension RaftChecker {
         case .entryDamaged(let group, let index, _):
             simulation.trace.log("\(process.node) found \(index) of \(group) damaged")
             simulation.coverage.add(.damagedEntry)
-            if elections.leaderTerms[group]?.process === process { simulation.coverage.add(.damagedLeader) }
+            if checker.elections.leaderTerms[group]?.process === process { simulation.coverage.add(.damagedLeader) }
             if !simulation.wasDamaged(process.node) {
                 fail("log store", "\(process.node): damaged \(index) of \(group)")
             }
@@ -41,7 +42,7 @@ extension RaftChecker {
             simulation.coverage.add(.awaitedSurvivors)
             simulation.trace.log("\(process.node) waits for \(nodes)")
         case .membersChanged(let group, let index):
-            elections.leaderTerms[group]?.movedAt = now
+            checker.elections.leaderTerms[group]?.movedAt = now
             let members = process.configurations(of: group).last?.descriptor.members ?? []
             let names = members.map { "\($0.node)/\($0.directoryID) \($0.role)" }.joined(separator: ", ")
             simulation.trace.log("\(process.node) has new members of \(group) from \(index) on: \(names)")
