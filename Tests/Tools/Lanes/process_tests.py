@@ -103,9 +103,11 @@ class ProcessTests(Job):
 def thread_environment(path: str) -> dict[str, str]:
     """Runs the conformance suite and three files in five with several event loops and shards, as in production.
 
-    The file's name decides, so that a repeated run gets the same settings. The user's own variables take precedence.
+    The suite and the file's name decide, so that a file keeps its settings in a repeated run and in another folder.
+    The user's own variables take precedence.
     """
-    uses_several_threads = path.startswith(CONFORMANCE) or zlib.crc32(path.partition("::")[0].encode()) % 5 < 3
+    tests, suite, *_, name = Path(path.partition("::")[0]).parts
+    uses_several_threads = path.startswith(CONFORMANCE) or zlib.crc32(f"{tests}/{suite}/{name}".encode()) % 5 < 3
     is_set_by_user = any(name in os.environ for name in SEVERAL_THREADS)
     return SEVERAL_THREADS if uses_several_threads and not is_set_by_user else {}
 
@@ -126,8 +128,10 @@ def pytest_job(options: Options, suite: str, label: str, paths: list[str], *, on
         extra=["--numprocesses", "6", f"--table={table}"] if suite == "conformance" and label != "files" else [])
 
 
-def files_of(suite: str) -> list[str]:
-    return sorted(str(path.relative_to(ROOT)) for path in (ROOT / "Tests" / suite.capitalize()).rglob("test_*.py"))
+def files_in(folders: list[str]) -> list[str]:
+    """Sorted by name, so that a file's folder does not affect the order of the jobs."""
+    paths = {path for folder in folders for path in (ROOT / folder).rglob("test_*.py")}
+    return [str(path.relative_to(ROOT)) for path in sorted(paths, key=lambda path: path.name)]
 
 
 def duration_key(job: ProcessTests) -> str:
@@ -136,10 +140,11 @@ def duration_key(job: ProcessTests) -> str:
 
 
 def suite_jobs(options: Options) -> list[ProcessTests]:
-    """The jobs of the wanted suites. The longest go first, so that the lanes end together."""
+    """The jobs of the wanted suites and folders. The longest go first, so that the lanes end together."""
     jobs = []
     for suite in options.suites:
-        files = [file for file in files_of(suite) if options.stage != "rest" or file not in core.FILES]
+        files = [
+            file for file in files_in(options.folders_of(suite)) if options.stage != "rest" or file not in core.FILES]
         if suite == "conformance":
             jobs.append(pytest_job(options, suite, options.stage or "all", files, on_host=True))
             continue
