@@ -213,7 +213,7 @@ import Topology
         let read = try read(text)
         #expect(read.refusals.isEmpty)
         #expect(
-            read.kept == [
+            read.warnings == [
                 "vhost 'v': protected_from_deletion has no effect in Warren",
                 "parameter 's' in vhost 'v': the component backup has no effect in Warren",
             ])
@@ -243,8 +243,8 @@ import Topology
         #expect(read.stages.isEmpty && read.refusals.isEmpty)
         #expect(read.links.map(\.id.name) == ["good", "bad"])
         #expect(read.links.map(\.isValid) == [true, false] && read.links.map(\.isPaused) == [true, false])
-        let note = try #require(read.kept.first)
-        #expect(read.kept.count == 1 && note.hasPrefix("parameter 'bad' in vhost 'v': has no effect in Warren: "))
+        let note = try #require(read.warnings.first)
+        #expect(read.warnings.count == 1 && note.hasPrefix("parameter 'bad' in vhost 'v': has no effect in Warren: "))
         #expect(!note.contains("secret"))
     }
 

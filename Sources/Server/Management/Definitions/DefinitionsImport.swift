@@ -26,14 +26,15 @@ struct DefinitionsImport {
         for link in definitions.links {
             if let note = try await LinkChanges(view: view).importLink(link) { notes.append("\(link.item): \(note)") }
         }
-        return DefinitionsReport(kept: definitions.kept + notes, skipped: dryRun.skipped + definitions.unknownFields)
+        return DefinitionsReport(
+            kept: definitions.warnings + notes, skipped: dryRun.skipped + definitions.unknownFields)
     }
 
     /// Reports the items that an import would skip, without changing anything. Unknown fields do not stop an import, so
     /// they are listed with the items that have no effect.
     func check(_ definitions: ImportedDefinitions) async throws -> DefinitionsReport {
         let skipped = try await simulate(definitions).skipped
-        return DefinitionsReport(kept: definitions.kept + definitions.unknownFields, skipped: skipped)
+        return DefinitionsReport(kept: definitions.warnings + definitions.unknownFields, skipped: skipped)
     }
 
     private struct DryRun {

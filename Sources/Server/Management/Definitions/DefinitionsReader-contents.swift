@@ -57,7 +57,7 @@ extension DefinitionsReader {
 
     mutating func parameter(_ item: JSON) throws -> [Change] {
         let component = try item.text(of: "component")
-        let vhost = try host(item)
+        let vhost = try vhostName(of: item)
         let name = try item.text(of: "name")
         let value = item["value"] ?? .null
         if let component = LinkParameter.Component(rawValue: component) {
@@ -108,7 +108,7 @@ extension DefinitionsReader {
             throw HTTPError(.badRequest, message: "unknown exchange type '\(typeName)'")
         }
         let record = ExchangeRecord(
-            vhost: try host(item), name: name, type: type, durable: try item.flag("durable") ?? true,
+            vhost: try vhostName(of: item), name: name, type: type, durable: try item.flag("durable") ?? true,
             autoDelete: try item.flag("auto_delete") ?? false, isInternal: try item.flag("internal") ?? false,
             arguments: TopologyArguments(try arguments(item)), user: user)
         if record.arguments["alternate-exchange"] != nil && record.alternate == nil {
@@ -139,7 +139,7 @@ extension DefinitionsReader {
         return [
             .queue(
                 DefinedQueue(
-                    vhost: try host(item), name: name, durable: try item.flag("durable") ?? true,
+                    vhost: try vhostName(of: item), name: name, durable: try item.flag("durable") ?? true,
                     autoDelete: try item.flag("auto_delete") ?? false,
                     type: item["type"]?.string.flatMap { QueueType(rawValue: $0) },
                     hasClassicDefaults: try item.flag("classic_defaults") ?? false, arguments: arguments, user: user))
@@ -162,7 +162,7 @@ extension DefinitionsReader {
             .put(
                 .bind(
                     Binding(
-                        vhost: try host(item), source: source, destination: destination,
+                        vhost: try vhostName(of: item), source: source, destination: destination,
                         routingKey: key == .null ? "" : try item.text(of: "routing_key"),
                         arguments: TopologyArguments(try arguments(item)))))
         ]

@@ -15,7 +15,7 @@ struct DefinitionsReader {
     /// Other spellings of known fields. They cannot be skipped, because the item may restrict access.
     private(set) var misspellings: [DefinitionsRefusal] = []
     /// Warnings about items that are stored but have no effect.
-    private(set) var kept: [String] = []
+    private(set) var warnings: [String] = []
     private(set) var unknownFields: Set<String> = []
 
     /// Shovels and federation definitions, which are imported after all other items.
@@ -53,7 +53,8 @@ struct DefinitionsReader {
             stages.append(readVirtualHostSettings(vhost))
         }
         stages.append(
-            read(.exchanges) { try $0.exchange($1) } + read(.policies) { try $0.policy(.user, $1, try $0.host($1)) }
+            read(.exchanges) { try $0.exchange($1) }
+                + read(.policies) { try $0.policy(.user, $1, try $0.vhostName(of: $1)) }
                 + read(.parameters) { try $0.parameter($1) } + limits)
         stages.append(read(.queues) { try $0.queue($1) })
         stages.append(read(.bindings) { try $0.binding($1) })
@@ -97,9 +98,9 @@ struct DefinitionsReader {
 
     mutating func warnNoEffect(_ what: String) { warn("\(what) has no effect in Warren") }
 
-    mutating func warn(_ sentence: String) { kept.append("\(itemName): \(sentence)") }
+    mutating func warn(_ sentence: String) { warnings.append("\(itemName): \(sentence)") }
 
-    func host(_ item: JSON) throws -> String {
+    func vhostName(of item: JSON) throws -> String {
         if let name = vhost ?? item["vhost"]?.string { return name }
         guard item["vhost"] ?? .null == .null else { throw HTTPError(.badRequest, message: "'vhost' must be a string") }
         throw HTTPError(
@@ -164,13 +165,13 @@ struct DefinitionsReader {
 
     private func permission(_ item: JSON) throws -> TopologyCommand {
         .setPermissions(
-            user: try item.text(of: "user"), vhost: try host(item), configure: try item.pattern("configure"),
+            user: try item.text(of: "user"), vhost: try vhostName(of: item), configure: try item.pattern("configure"),
             write: try item.pattern("write"), read: try item.pattern("read"))
     }
 
     private func topicPermission(_ item: JSON) throws -> TopologyCommand {
         .setTopicPermissions(
-            user: try item.text(of: "user"), vhost: try host(item), exchange: try item.text(of: "exchange"),
+            user: try item.text(of: "user"), vhost: try vhostName(of: item), exchange: try item.text(of: "exchange"),
             write: try item.pattern("write"), read: try item.pattern("read"))
     }
 

@@ -13,7 +13,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
     /// The rejected items. A partly valid item also has an import step for its valid part.
     package private(set) var refusals: [DefinitionsRefusal]
     /// Warnings about items that are imported but have no effect.
-    package private(set) var kept: [String]
+    package private(set) var warnings: [String]
     package private(set) var unknownFields: [String]
 
     /// The maximum size of a document, in bytes.
@@ -42,7 +42,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
         if let first = reader.misspellings.first { throw HTTPError(.badRequest, message: first.description) }
         links = reader.links
         refusals = reader.refusals
-        kept = reader.kept
+        warnings = reader.warnings
         unknownFields = reader.unknownFields.sorted()
     }
 
@@ -50,7 +50,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
         stages = documents.flatMap(\.stages)
         links = documents.flatMap(\.links)
         refusals = documents.flatMap(\.refusals)
-        kept = documents.flatMap(\.kept)
+        warnings = documents.flatMap(\.warnings)
         unknownFields = documents.flatMap(\.unknownFields)
     }
 
