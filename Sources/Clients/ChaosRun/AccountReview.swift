@@ -97,8 +97,7 @@ struct AccountReview {
     private mutating func checkMissingPublishes(hasExited: Bool) {
         let byClient = Dictionary(grouping: run.messages.missing) { historyOfClient[$0.client] }
         for case (let index?, let allMissing) in byClient {
-            let answeredCount = allMissing.filter { [.refused, .returned, .uncommitted].contains($0.reason) }.sum(
-                \.count)
+            let answeredCount = allMissing.filter(\.isAnswered).sum(\.count)
             var (unrecognizable, unchecked, recent) = (0, 0, 0)
             var lost: [MessageSummary.Missing] = []
             for missing in allMissing {
@@ -106,9 +105,8 @@ struct AccountReview {
                 let keptPublishing = histories[index].connections.reversed().contains {
                     $0.id >= missing.connection && $0.activity.lastPublish ?? 0 > missing.time
                 }
-                let isAnswered = [.refused, .returned, .uncommitted].contains(missing.reason)
                 // A program that is ended while it publishes always has a last message in flight.
-                guard keptPublishing || missing.isByFault || isAnswered && answeredCount > 1 else { continue }
+                guard keptPublishing || missing.isByFault || missing.isAnswered && answeredCount > 1 else { continue }
                 if missing.reason == .refused,
                     route.queues.contains(where: { account.queues[$0].reading?.deadLettersRefusals == true })
                 {
@@ -117,7 +115,7 @@ struct AccountReview {
                 let isOld = run.ended - missing.time >= Self.gracePeriod
                 if missing.reason == .unrecognizable || run.messages.isIncomplete {
                     unrecognizable += missing.count
-                } else if keptPublishing || isAnswered ? !hasExited && !isOld : !hasExited || !isOld {
+                } else if keptPublishing || missing.isAnswered ? !hasExited && !isOld : !hasExited || !isOld {
                     recent += missing.count
                 } else if missing.reason == .unanswered && !isDrained(route) {
                     unchecked += missing.count

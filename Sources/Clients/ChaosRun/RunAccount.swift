@@ -38,7 +38,7 @@ struct RunAccount: Sendable {
 
         let jobsDropped = traced.sum(\.count) + untracedUnroutable
         let withoutQueue = routes.filter { $0.purpose == .job && $0.queues.allSatisfy(neverExisted) }
-        var unclaimed = max(0, jobsDropped - withoutQueue.sum { $0.accepted.values.sum(\.self) })
+        var unclaimed = max(0, jobsDropped - withoutQueue.sum(\.acceptedCount))
         var routesByQueue = [[MessageSummary.Route]](repeating: [], count: names.count)
         for route in routes {
             for queue in route.queues where !neverExisted(queue) { routesByQueue[queue].append(route) }
@@ -67,8 +67,8 @@ struct RunAccount: Sendable {
         let dropped = min(max(run.unroutableTotal, jobsDropped) - deadLetters, confirmed + unanswered)
         // Without confirms, only a delivery shows that a message was stored.
         let withoutConfirms = routes.filter { $0.confirmed == 0 }
-        let delivered = min(unanswered, withoutConfirms.sum { min($0.accepted.values.sum(\.self), $0.firstDeliveries) })
-        let undelivered = min(unanswered, withoutConfirms.sum { $0.accepted.values.sum(\.self) }) - delivered
+        let delivered = min(unanswered, withoutConfirms.sum { min($0.acceptedCount, $0.firstDeliveries) })
+        let undelivered = min(unanswered, withoutConfirms.sum(\.acceptedCount)) - delivered
         let droppedWithoutConfirms = max(dropped - confirmed - delivered, min(dropped, undelivered))
         publishes = [
             ("stored", confirmed + delivered - (dropped - droppedWithoutConfirms)), ("refused", refused),
@@ -88,8 +88,7 @@ struct RunAccount: Sendable {
         var routesByClient: [Int: [(route: MessageSummary.Route, undelivered: Int)]] = [:]
         for route in routes {
             // Each subscriber gets its own copy of a broadcast, so its deliveries do not show how many were dropped.
-            let undelivered =
-                route.accepted.values.sum(\.self) - (route.purpose == .broadcast ? 0 : route.firstDeliveries)
+            let undelivered = route.acceptedCount - (route.purpose == .broadcast ? 0 : route.firstDeliveries)
             for (client, count) in route.accepted {
                 routesByClient[client, default: []].append((route, max(0, min(count, undelivered))))
             }

@@ -77,6 +77,8 @@ package struct MessageSummary: Codable, Sendable {
         package var lastPublish = 0.0
         /// By client: the messages that were confirmed, or that reached a node without confirms.
         package var accepted: [Int: Int] = [:]
+
+        package var acceptedCount: Int { accepted.values.reduce(0, +) }
     }
 
     /// Something that one client did to the messages of one queue, and that may be a mistake.
@@ -154,6 +156,9 @@ package struct MessageSummary: Codable, Sendable {
         /// When the client could have noticed that the first of them had failed.
         package let time: Double
         package var count = 0
+
+        /// Whether the client knew that they were not stored.
+        package var isAnswered: Bool { [.refused, .returned, .uncommitted].contains(reason) }
     }
 
     /// The names of the connections.
