@@ -11,25 +11,31 @@ extension APIObject {
 }
 
 extension JSON {
-    fileprivate func decode<Value: Decodable>(_: Value.Type) throws -> Value {
+    /// Reads a missing string, flag or list as ``APIObject`` does, and throws if a required number is missing.
+    package func decode<Value: Decodable>(_: Value.Type, named name: String = "") throws -> Value {
         if Value.self == JSON.self, let value = self as? Value { return value }
         if Value.self == String.self, let value = text as? Value { return value }
         if Value.self == Bool.self, let value = (bool == true) as? Value { return value }
-        if let list = Value.self as? any DecodableList.Type, let value = list.init(json: self) as? Value {
+        if let list = Value.self as? any DecodableList.Type, let value = try list.init(json: self) as? Value {
             return value
         }
         guard let number = Value.self as? any BinaryInteger.Type else { return try Value(from: Object(json: self)) }
-        guard let integer, let value = number.init(exactly: integer) as? Value else { throw Unreadable() }
-        return value
+        if let integer, let value = number.init(exactly: integer) as? Value { return value }
+        throw Unreadable(description: "the number '\(name)' is missing")
     }
 }
 
-private struct Unreadable: Error {}
+private struct Unreadable: Error, CustomStringConvertible { var description = "a value cannot be read" }
 
-private protocol DecodableList { init(json: JSON) }
+private protocol DecodableList { init(json: JSON) throws }
 
 extension Array: DecodableList where Element: Decodable {
-    fileprivate init(json: JSON) { self = (json.array ?? []).compactMap { try? $0.decode(Element.self) } }
+    fileprivate init(json: JSON) throws {
+        let isSkippable = Element.self == ListenerView.self
+        self = try (json.array ?? []).compactMap {
+            isSkippable ? try? $0.decode(Element.self) : try $0.decode(Element.self)
+        }
+    }
 }
 
 private struct Object: Decoder {
@@ -50,7 +56,9 @@ private struct Fields<Key: CodingKey>: KeyedDecodingContainerProtocol {
     private func value(_ key: Key) -> JSON { json[key.stringValue] ?? .null }
     func contains(_ key: Key) -> Bool { json[key.stringValue] != nil }
     func decodeNil(forKey key: Key) -> Bool { value(key) == .null }
-    func decode<T: Decodable>(_ type: T.Type, forKey key: Key) throws -> T { try value(key).decode(type) }
+    func decode<T: Decodable>(_ type: T.Type, forKey key: Key) throws -> T {
+        try value(key).decode(type, named: key.stringValue)
+    }
     // A value that is not a number in range is unknown, and does not make the other fields unreadable.
     func decodeIfPresent(_ type: Int.Type, forKey key: Key) -> Int? { try? decode(type, forKey: key) }
     func decodeIfPresent(_ type: Int64.Type, forKey key: Key) -> Int64? { try? decode(type, forKey: key) }
