@@ -73,15 +73,11 @@ extension ClusterReport {
     }
 
     private var incompleteReplicaNotes: [String] {
-        let notes = incompleteReplicas.map { replica in
-            let ranges = (replica["missing_offsets"]?.array ?? []).map {
-                ($0.array ?? []).map(\.text).joined(separator: " to ")
-            }
-            let name = replica["name"]?.text ?? ""
-            let vhost = replica["vhost"]?.text ?? ""
-            let count = replica["missing_messages"]?.integer
-            return "The replica of '\(name)' in virtual host '\(vhost)' on \(view.names[replica["node"]?.text ?? ""]) "
-                + "lacks \(count.inline) \(count == 1 ? "message" : "messages")"
+        let notes = health.incomplete_replicas.map { replica in
+            let ranges = (replica.missing_offsets ?? []).map { $0.map(\.description).joined(separator: " to ") }
+            let count = replica.missing_messages
+            return "The replica of '\(replica.name)' in virtual host '\(replica.vhost)' on \(view.names[replica.node]) "
+                + "lacks \(count) \(count == 1 ? "message" : "messages")"
                 + (ranges.isEmpty ? "." : ": offsets \(ranges.joined(separator: ", ")).")
         }
         let advice =
@@ -91,23 +87,20 @@ extension ClusterReport {
     }
 
     private var voterZoneNotes: [String] {
-        guard !metadataCriticalZones.isEmpty else { return [] }
+        guard let zones = health.metadata_critical_zones else { return [] }
         return [
-            "The loss of zone \(metadataCriticalZones.joined(separator: " or ")) would stop the whole cluster, because "
+            "The loss of zone \(zones.joined(separator: " or ")) would stop the whole cluster, because "
                 + "at least half of the metadata's voters are there. With five or more nodes, have two in each of two "
                 + "zones, and one in a third."
         ]
     }
 
     private var zoneNotes: [String] {
-        guard let queues = zoneCriticalQueues?["queues"]?.array else { return [] }
-        var names = queues.map { queue -> String in
-            let zones = (queue["critical_zones"]?.array ?? []).map(\.text).joined(separator: " or ")
-            return "'\(queue["name"]?.text ?? "")' in '\(queue["vhost"]?.text ?? "")' (\(zones))"
+        guard let critical = health.zone_critical_queues else { return [] }
+        var names = critical.queues.map { queue in
+            "'\(queue.name)' in '\(queue.vhost)' (\((queue.critical_zones ?? []).joined(separator: " or ")))"
         }
-        if let count = zoneCriticalQueues?["count"]?.integer, count > Int64(queues.count) {
-            names.append("and \(count - Int64(queues.count)) more")
-        }
+        if critical.count > names.count { names.append("and \(critical.count - names.count) more") }
         return [
             "The loss of one zone would stop \(names.joined(separator: ", ")). Each zone must hold fewer than half "
                 + "of a queue's replicas. 'warren queue rebalance' spreads them, which is enough with at least three "
@@ -115,12 +108,12 @@ extension ClusterReport {
         ]
     }
 
-    private var parkedNotes: [String] { parkedQueues.map { [ParkedMessages.note($0)] } ?? [] }
+    private var parkedNotes: [String] { health.parked_queues.map { [ParkedMessages.note($0)] } ?? [] }
 
     private var failedLinkNotes: [String] {
         [
-            (failedShovels, "shovel", "shovel list"),
-            (failedFederationLinks, "federation link", "federation status"),
+            (failedLinks.shovels, "shovel", "shovel list"),
+            (failedLinks.federation_links, "federation link", "federation status"),
         ]
         .filter { $0.0 > 0 }.map { count, noun, command in
             "\(count) \(count == 1 ? "\(noun) has" : "\(noun)s have") failed. 'warren \(command)' shows why."

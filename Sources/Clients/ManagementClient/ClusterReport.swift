@@ -8,16 +8,9 @@ package struct ClusterReport: Sendable {
     /// Covers all queues, including those that are not shown.
     private(set) var leaders: QueueLeaders
     private(set) var page: QueuePage
-    /// Failed shovels and federation links do not make the cluster unhealthy.
-    private(set) var failedShovels = 0
-    private(set) var failedFederationLinks = 0
-    /// The first few replicas of streams and histories that lack messages, as `/api/warren/health` lists them.
-    private(set) var incompleteReplicas: [JSON] = []
-    /// Parked messages are an application's problem, so they do not change the verdict.
-    private(set) var parkedQueues: JSON?
-    private(set) var zoneCriticalQueues: JSON?
-    /// The zones without which the metadata's voters have no majority.
-    private(set) var metadataCriticalZones: [String] = []
+    /// Empty until `addHealth`. Failed links and parked messages do not make the cluster unhealthy.
+    private(set) var health = HealthView()
+    private var rawHealth = JSON.null
 
     /// Which queues a report lists. The health verdict always covers all of them.
     package enum QueueSelection: Sendable {
@@ -57,15 +50,8 @@ package struct ClusterReport: Sendable {
     /// Adds incomplete replicas, failed links, parked messages and the queues that depend on a single zone.
     package mutating func addHealth(_ client: ManagementClient) async throws(ManagementFailure) {
         guard !view.isIsolated else { return }
-        let health = try await client.get(["warren", "health"])
-        incompleteReplicas = health["incomplete_replicas"]?.array ?? []
-        parkedQueues = health["parked_queues"]
-        zoneCriticalQueues = health["zone_critical_queues"]
-        metadataCriticalZones = (health["metadata_critical_zones"]?.array ?? []).map(\.text.printable)
-        // The node omits the counts while no link has failed.
-        guard let counts = health["failed_links"] else { return }
-        failedShovels = Int(try counts.required("shovels"))
-        failedFederationLinks = Int(try counts.required("federation_links"))
+        rawHealth = try await client.get(["warren", "health"])
+        health = try rawHealth.decoded()
     }
 
     /// A report without queues.
@@ -91,7 +77,7 @@ package struct ClusterReport: Sendable {
     package var isHealthy: Bool {
         reachesAllNodes && nodes(.drained).count < nodes.count && nodes.unlinkedPairs.isEmpty && unreadyNodes.isEmpty
             && leaders.leaderless.isEmpty && leaderlessStores.isEmpty && configurationClauses.isEmpty
-            && foreignNodes.isEmpty && incompleteReplicas.isEmpty
+            && foreignNodes.isEmpty && health.incomplete_replicas.isEmpty
     }
 
     var configurationFaults: [ConfigurationFault] { overview.configuration_faults ?? [] }
@@ -103,6 +89,8 @@ package struct ClusterReport: Sendable {
             return names.isEmpty ? nil : "\(text) on \(view.names.list(names.sorted()))"
         }
     }
+
+    var failedLinks: FailedLinks { health.failed_links ?? FailedLinks(shovels: 0, federationLinks: 0) }
 
     private var foreignNodes: [String] { (overview.foreign_nodes ?? []).map(\.printable) }
 
@@ -151,8 +139,8 @@ package struct ClusterReport: Sendable {
             parts.append("\(leaderless.count) without a leader: \(firstNames)" + (leaderless.count > 10 ? ", …" : ""))
         }
         parts += leaderlessStores.prefix(10).map { "the MQTT store of virtual host '\($0.printable)' has no leader" }
-        if !incompleteReplicas.isEmpty {
-            let streams = Set(incompleteReplicas.compactMap { $0["name"]?.string }).sorted()
+        if !health.incomplete_replicas.isEmpty {
+            let streams = Set(health.incomplete_replicas.map(\.name)).sorted()
             parts.append("replicas lack messages: \(streams.joined(separator: ", ").printable)")
         }
         parts += configurationClauses
@@ -162,7 +150,7 @@ package struct ClusterReport: Sendable {
 
     /// Conditions that need attention, but do not make the cluster unhealthy.
     var warnings: [String] {
-        let count = failedShovels + failedFederationLinks
+        let count = failedLinks.shovels + failedLinks.federation_links
         return alarmClauses + joiningReplicaClauses + zoneClauses
             + (count == 0 ? [] : ["\(count) \(count == 1 ? "link has" : "links have") failed"])
     }
@@ -173,8 +161,8 @@ package struct ClusterReport: Sendable {
     }
 
     private var zoneClauses: [String] {
-        guard let count = zoneCriticalQueues?["count"]?.integer else {
-            return metadataCriticalZones.isEmpty ? [] : ["the cluster would not survive the loss of a zone"]
+        guard let count = health.zone_critical_queues?.count else {
+            return health.metadata_critical_zones == nil ? [] : ["the cluster would not survive the loss of a zone"]
         }
         return ["\(count) \(count == 1 ? "queue" : "queues") would not survive the loss of a zone"]
     }
@@ -201,13 +189,10 @@ package struct ClusterReport: Sendable {
             "isolated": .bool(view.isIsolated), "fault_tolerance": faultTolerance.map { .integer(Int64($0)) } ?? .null,
         ]
         members["unstarted_links"] = rawResponses.overview["unstarted_links"]
-        members["incomplete_replicas"] = incompleteReplicas.isEmpty ? nil : .array(incompleteReplicas)
-        members["parked_queues"] = parkedQueues
-        members["zone_critical_queues"] = zoneCriticalQueues
-        members["failed_links"] = [
-            "shovels": .integer(Int64(failedShovels)),
-            "federation_links": .integer(Int64(failedFederationLinks)),
-        ]
+        members["incomplete_replicas"] = health.incomplete_replicas.isEmpty ? nil : rawHealth["incomplete_replicas"]
+        members["parked_queues"] = rawHealth["parked_queues"]
+        members["zone_critical_queues"] = rawHealth["zone_critical_queues"]
+        members["failed_links"] = try? JSON(of: failedLinks)
         members["configuration_faults"] = rawResponses.overview["configuration_faults"]
         if let paging = page.paging {
             members["page"] = .integer(Int64(paging.number))

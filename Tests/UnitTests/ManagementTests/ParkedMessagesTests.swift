@@ -19,9 +19,9 @@ import Testing
         #expect(QueueListing.contents(of: queueWithParkedMessages) == "2 delayed, 3 parked")
     }
 
-    @Test func theNoteSaysWhenItsListIsIncomplete() {
-        let queue: JSON = ["name": "b", "vhost": "v", "messages": .integer(3)]
-        let note = ParkedMessages.note(["count": .integer(2), "messages": .integer(4), "queues": .array([queue])])
+    @Test func theNoteSaysWhenItsListIsIncomplete() throws {
+        let queue = ListedQueue(name: "b", vhost: "v", messages: 3)
+        let note = ParkedMessages.note(try #require(AffectedQueues([queue], of: 2, messages: 4)))
         #expect(note.hasPrefix("4 messages are parked: 3 in 'b' of virtual host 'v', and more in other queues."))
     }
 }

@@ -1,42 +1,27 @@
 import Gateway
 import GatewayHost
+import ManagementFormat
 import Primitives
 import QueueHost
 import Replication
 import Topology
 
-/// The queues with parked messages, as their reachable leaders report them.
-struct ParkedQueues: Encodable, Sendable {
-    private static let maxListedQueues = 10
-
-    struct Queue: Encodable, Sendable {
-        var name: String
-        var vhost: String
-        var messages: Int
-    }
-
-    var count: Int
-    /// The sum over all `count` queues.
-    var messages: Int
-    /// The few with the most parked messages.
-    var queues: [Queue]
-
+extension AffectedQueues {
+    /// The queues with parked messages, as their reachable leaders report them. Those with the most come first.
+    ///
     /// Returns nil if there are none in the virtual hosts that the user can see.
-    init?(_ view: NodeView, for principal: Principal, within timeout: Interval) async throws {
+    static func parked(_ view: NodeView, for principal: Principal, within timeout: Interval) async throws -> Self? {
         let answers = try await view.askAllNodes(ParkedMessagesRequest(), within: timeout)
         let topology = try await view.read { $0.topology }
         // Two nodes can report a queue while its leader changes.
         let counts = Dictionary(answers.joined().map { ($0.group, $0.messages) }) { first, _ in first }
-        let all = counts.compactMap { group, messages -> Queue? in
+        let all = counts.compactMap { group, messages -> ListedQueue? in
             guard let record = topology.queue(group: GroupID(group)), principal.sees(vhost: record.vhost, in: topology)
             else { return nil }
-            return Queue(name: record.name, vhost: record.vhost, messages: messages)
+            return ListedQueue(name: record.name, vhost: record.vhost, messages: messages)
         }
-        guard !all.isEmpty else { return nil }
-        let sorted = all.sorted { ($1.messages, $0.name, $0.vhost) < ($0.messages, $1.name, $1.vhost) }
-        count = all.count
-        messages = all.reduce(0) { $0 &+ $1.messages }
-        queues = Array(sorted.prefix(ParkedQueues.maxListedQueues))
+        let sorted = all.sorted { ($1.messages ?? 0, $0.name, $0.vhost) < ($0.messages ?? 0, $1.name, $1.vhost) }
+        return AffectedQueues(sorted, of: all.count, messages: all.compactMap(\.messages).reduce(0, &+))
     }
 }
 

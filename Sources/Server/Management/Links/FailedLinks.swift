@@ -1,14 +1,11 @@
 import Gateway
 import GatewayHost
 import Links
+import ManagementFormat
 import Primitives
 import Topology
 
-/// The shovels and federation links that the reachable nodes report as failed.
-struct FailedLinks: Encodable, Sendable {
-    var shovels: Int
-    var federation_links: Int
-
+extension FailedLinks {
     /// Returns nil if no link has failed in the virtual hosts that the user can see.
     init?(_ view: NodeView, for principal: Principal, within timeout: Interval) async throws {
         let topology = try await view.read { $0.topology }
@@ -17,8 +14,8 @@ struct FailedLinks: Encodable, Sendable {
             principal.sees(vhost: $0.vhost, in: topology)
         }
         guard !failed.isEmpty else { return nil }
-        shovels = failed.count { $0.kind == .shovel }
-        federation_links = failed.count - shovels
+        let shovels = failed.count { $0.kind == .shovel }
+        self.init(shovels: shovels, federationLinks: failed.count - shovels)
     }
 }
 

@@ -33,3 +33,6 @@ extension Response {
         self.init(status: .ok, headers: [.contentType: "application/json; charset=utf-8"], body: jsonText)
     }
 }
+
+// `ManagementFormat` does not depend on Hummingbird.
+extension HealthView: ResponseEncodable {}
