@@ -18,8 +18,8 @@ extension ClusterReport {
         if !page.queues.isEmpty {
             sections.append(QueueListing.table(page.queues, names: view.names, width: Self.width))
         }
-        if let paging = page.paging, case let pages = paging.pages(for: leaders.count), pages > 1 {
-            sections.append("page \(paging.number) of \(pages), of \(leaders.count) queues; --page shows another")
+        if let paging = page.paging, case let pages = paging.pages(for: leaders.queues), pages > 1 {
+            sections.append("page \(paging.number) of \(pages), of \(leaders.queues) queues; --page shows another")
         }
         let label = !isHealthy ? "Unhealthy" : warnings.isEmpty ? "Healthy" : "Warning"
         sections.append("\(toleranceLine)\n\(label): \(verdict).")
@@ -34,7 +34,7 @@ extension ClusterReport {
         var table = TextTable(titles)
         for node in nodes {
             var row: [String] = [
-                view.names[node.name], view.state(of: node).text, "\(leaders.leads[node.name] ?? 0)",
+                view.names[node.name], view.state(of: node).text, "\(leaders.leaders[node.name] ?? 0)",
                 node.client_address, node.management_address, node.peer_address, view.metadataRole(of: node),
                 node.alarms.joined(separator: ", "),
             ]
@@ -49,7 +49,7 @@ extension ClusterReport {
         guard toleratedFailures > 0 else {
             return "Fault tolerance: none. The next node failure can make queues unavailable."
         }
-        let scope = page.queues.count < leaders.count ? "a queue on this page" : "a queue"
+        let scope = page.queues.count < leaders.queues ? "a queue on this page" : "a queue"
         return "Fault tolerance: \(toleratedFailures) \(toleratedFailures == 1 ? "node" : "nodes") "
             + "can fail without making \(scope) unavailable."
     }

@@ -42,9 +42,9 @@ package struct ClusterReport: Sendable {
             page = QueuePage(try await client.list(["queues"]))
             leaders = QueueLeaders(queues: page.queues, nodes: view.nodes)
         } else {
-            leaders = try await QueueLeaders(client)
+            leaders = try await client.get(["warren", "leaders"]).decoded()
         }
-        if case .page(let paging) = selection { page = try await QueuePage.fetch(client, paging, of: leaders.count) }
+        if case .page(let paging) = selection { page = try await QueuePage.fetch(client, paging, of: leaders.queues) }
     }
 
     /// Adds incomplete replicas, failed links, parked messages and the queues that depend on a single zone.
@@ -76,7 +76,7 @@ package struct ClusterReport: Sendable {
     /// messages. Alarms do not count, because they only block publishers.
     package var isHealthy: Bool {
         reachesAllNodes && nodes(.drained).count < nodes.count && nodes.unlinkedPairs.isEmpty && unreadyNodes.isEmpty
-            && leaders.leaderless.isEmpty && leaderlessStores.isEmpty && configurationClauses.isEmpty
+            && leaders.without_leader.isEmpty && leaderlessStores.isEmpty && configurationClauses.isEmpty
             && foreignNodes.isEmpty && health.incomplete_replicas.isEmpty
     }
 
@@ -114,7 +114,7 @@ package struct ClusterReport: Sendable {
         let drained = nodes(.drained)
         return (nodes.count == 1 ? "1 node is up" : "\(nodes.count) nodes are up")
             + (drained.isEmpty ? "" : " (\(clause(drained, "drained")))")
-            + (leaders.count == 0 ? " and there are no queues" : " and every queue has a leader")
+            + (leaders.queues == 0 ? " and there are no queues" : " and every queue has a leader")
     }
 
     private var problems: [String] {
@@ -134,7 +134,7 @@ package struct ClusterReport: Sendable {
         }
         parts += nodes.unlinkedPairs.map { "\(names.list($0)) are not connected" }
         if !unreadyNodes.isEmpty { parts.append(clause(unreadyNodes, "not ready")) }
-        if case let leaderless = leaders.leaderless, !leaderless.isEmpty {
+        if case let leaderless = leaders.without_leader, !leaderless.isEmpty {
             let firstNames = leaderless.prefix(10).joined(separator: ", ").printable
             parts.append("\(leaderless.count) without a leader: \(firstNames)" + (leaderless.count > 10 ? ", …" : ""))
         }
@@ -185,7 +185,7 @@ package struct ClusterReport: Sendable {
             "cluster_name": rawResponses.overview["cluster_name"] ?? .null,
             "node": rawResponses.overview["node"] ?? .null,
             "nodes": nodesJSON, "queues": .array(page.json), "healthy": .bool(isHealthy),
-            "verdict": .string(verdict), "queue_count": .integer(Int64(leaders.count)),
+            "verdict": .string(verdict), "queue_count": .integer(Int64(leaders.queues)),
             "isolated": .bool(view.isIsolated), "fault_tolerance": faultTolerance.map { .integer(Int64($0)) } ?? .null,
         ]
         members["unstarted_links"] = rawResponses.overview["unstarted_links"]
@@ -196,7 +196,7 @@ package struct ClusterReport: Sendable {
         members["configuration_faults"] = rawResponses.overview["configuration_faults"]
         if let paging = page.paging {
             members["page"] = .integer(Int64(paging.number))
-            members["page_count"] = .integer(Int64(paging.pages(for: leaders.count)))
+            members["page_count"] = .integer(Int64(paging.pages(for: leaders.queues)))
         }
         return .object(members)
     }

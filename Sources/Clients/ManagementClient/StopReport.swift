@@ -1,36 +1,22 @@
 package import ManagementFormat
 
-/// The Raft groups that would have no quorum if a node stopped, with the blocking reasons.
-package struct StopReport: Sendable {
-    private let answer: JSON
-
+extension StopReport {
     /// The request tells the node that it is about to stop. With `namingQueues`, it does not, and needs a login.
     package init(_ client: ManagementClient, namingQueues: Bool = false) async throws(ManagementFailure) {
-        answer = try await client.get(
-            ["warren", "stop-obstacles"] + (namingQueues ? ["queues"] : []), query: namingQueues ? "" : "stopping=true")
+        let path = ["warren", "stop-obstacles"] + (namingQueues ? ["queues"] : [])
+        self = try await client.get(path, query: namingQueues ? "" : "stopping=true").decoded()
     }
-
-    package var unreachable: [String] { (answer["unreachable"]?.array ?? []).map(\.text) }
-
-    /// The other nodes that are drained.
-    package var drained: [String] { (answer["drained"]?.array ?? []).map(\.text) }
-
-    /// Whether every other running node is drained, or waits in a stop hook too.
-    package var areOthersStopping: Bool { answer["others_stopping"]?.bool == true }
 
     /// Empty if the node can stop.
-    package var obstacles: [StopBlockingReason] {
-        StopBlockingReason.allCases.filter { answer["obstacles"]?[$0.rawValue] != nil }
-    }
+    package var reasons: [StopBlockingReason] { StopBlockingReason.allCases.filter { obstacles[$0.rawValue] != nil } }
 
-    package var lines: [String] { obstacles.map { "\(affected(by: $0)): \(reason(for: $0))".printable } }
+    package var lines: [String] { reasons.map { "\(affected(by: $0)): \(reason(for: $0))".printable } }
 
     private func affected(by obstacle: StopBlockingReason) -> String {
-        let affected = answer["obstacles"]?[obstacle.rawValue]
-        let queueNames = (affected?["queues"]?.array ?? []).map(\.text)
-        let unnamedCount = max(affected?["queue_count"]?.integer ?? 0, 0) - Int64(queueNames.count)
-        var parts = affected?["metadata"]?.bool == true ? ["the cluster's metadata"] : []
-        parts += queueNames
+        guard let affected = obstacles[obstacle.rawValue] else { return "" }
+        let queueNames = affected.queues
+        let unnamedCount = max(affected.queue_count, 0) - queueNames.count
+        var parts = (affected.metadata ? ["the cluster's metadata"] : []) + queueNames
         if unnamedCount > 0 {
             parts.append(
                 "\(unnamedCount) \(queueNames.isEmpty ? "" : "more ")\(unnamedCount == 1 ? "queue" : "queues")")

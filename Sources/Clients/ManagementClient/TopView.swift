@@ -67,7 +67,7 @@ package struct TopView: Sendable {
     private func title(_ report: ClusterReport) -> String {
         let overview = report.overview
         let counts: [(Int?, String)] = [
-            (report.nodes.count, "node"), (report.leaders.count, "queue"),
+            (report.nodes.count, "node"), (report.leaders.queues, "queue"),
             (overview.object_totals.connections, "connection"),
         ]
         let phrases = counts.map { "\($0.inline) \($1)\($0 == 1 ? "" : "s")" }.joined(separator: ", ")
@@ -83,11 +83,11 @@ package struct TopView: Sendable {
     package func pageRequest(height: Int) -> QueuePage.Paging {
         let headerHeight = report.map { headerLines($0, height: height).count } ?? 0
         var pageRequest = QueuePage.Paging(number: page, size: height - headerHeight - 2, order: order)
-        if let report { pageRequest.number = min(pageRequest.number, pageRequest.pages(for: report.leaders.count)) }
+        if let report { pageRequest.number = min(pageRequest.number, pageRequest.pages(for: report.leaders.queues)) }
         return pageRequest
     }
 
-    private func pages(height: Int) -> Int { pageRequest(height: height).pages(for: report?.leaders.count ?? 0) }
+    private func pages(height: Int) -> Int { pageRequest(height: height).pages(for: report?.leaders.queues ?? 0) }
 
     package mutating func handle(_ command: TopKeys.Command, height: Int) {
         let number = pageRequest(height: height).number
@@ -122,7 +122,7 @@ package struct TopView: Sendable {
             func byteRate(_ counter: TopRates.Counter) -> String { rates.rate(of: counter).map(TopView.bytes) ?? "" }
             func size(_ bytes: UInt64?) -> String { bytes.map { TopView.bytes(Double($0)) } ?? "" }
             table.append([
-                report.view.state(of: node).text, "\(report.leaders.leads[node.name] ?? 0)".rightAligned(7),
+                report.view.state(of: node).text, "\(report.leaders.leaders[node.name] ?? 0)".rightAligned(7),
                 size(node.mem_used).rightAligned(9), size(node.disk_free).rightAligned(9),
                 byteRate(.received(from: node.name)).rightAligned(9),
                 byteRate(.sent(to: node.name)).rightAligned(10),

@@ -57,13 +57,13 @@ struct AwaitQuorumCommand: ReadingCommand {
         var allStoppingSince: ContinuousClock.Instant?
         let mayStop = try await Polling.wait(seconds: timeout) { () async throws(ManagementFailure) in
             let report = try await fetchStopReport(client)
-            let obstacles = report.obstacles
+            let obstacles = report.reasons
             let now = ContinuousClock.now
             lines = report.lines
             // If the whole cluster is being stopped, the node that was drained first will not return. Without this
             // rule, all others would wait for it until the timeout. A node that has merely crashed may return.
             drained.formUnion(report.drained)
-            if !drained.isEmpty && report.areOthersStopping && drained.isSuperset(of: report.unreachable) {
+            if !drained.isEmpty && report.others_stopping && drained.isSuperset(of: report.unreachable) {
                 allStoppingSince = allStoppingSince ?? now
             }
             // The other hooks must see this one before its node is gone.

@@ -118,12 +118,13 @@ struct ForgetCommand: NodeCommand {
         _ count: Int64, _ client: ManagementClient, among nodes: [NodeStatus]
     ) async throws(ManagementFailure) {
         let downNodes = nodes.filter { !$0.running }.map(\.name)
-        let plan = downNodes.isEmpty ? nil : try? await client.post(["warren", "moves", "reserve"], [:])
-        if let reservedCount = plan?["queues"]?.integer, reservedCount > 0 {
+        let answer = downNodes.isEmpty ? nil : try? await client.post(["warren", "moves", "reserve"])
+        let plan = try? answer?.decoded(as: RebalanceResult.self)
+        if let reservedCount = plan?.queues, reservedCount > 0 {
             let names = NodeNames(nodes).list(downNodes)
             print("The missing replicas of \(plural(reservedCount, "queue")) are copied once \(names) can be reached.")
         }
-        let underReplicatedCount = plan?["short"]?.integer ?? count
+        let underReplicatedCount = plan?.short ?? Int(count)
         if underReplicatedCount > 0 {
             print("Too few nodes remain to fully replicate \(plural(underReplicatedCount, "queue")).")
         }

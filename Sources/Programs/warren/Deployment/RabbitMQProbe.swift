@@ -1,5 +1,6 @@
 import Gateway
 import ManagementClient
+import ManagementFormat
 import Settings
 
 /// A health check of RabbitMQ's command line tools. Probes have no password, so most need no login.

@@ -1,6 +1,7 @@
 import Gateway
 import GatewayHost
 import Hummingbird
+import ManagementFormat
 import NodeRuntime
 import Primitives
 import Topology
@@ -9,14 +10,6 @@ import Topology
 /// fetching the whole queue list.
 struct Leaders {
     let view: NodeView
-
-    private struct Answer: ResponseEncodable {
-        var queues: Int
-        /// How many queues each node leads, by its name.
-        var leaders: [String: Int] = [:]
-        /// The names of replicated queues without a reachable leader.
-        var without_leader: [String] = []
-    }
 
     private struct BatchCounts: Sendable {
         var leaders: [NodeID: Int] = [:]
@@ -27,7 +20,7 @@ struct Leaders {
         group.get("warren/leaders") { _, context in try await answer(for: context.principal) }
     }
 
-    private func answer(for principal: Principal) async throws -> Answer {
+    private func answer(for principal: Principal) async throws -> QueueLeaders {
         let topology = try await view.read { $0.topology }
         let queues = await view.queueIndex.value(for: topology).items { principal.sees(vhost: $0, in: topology) }
         let parts = try await view.mapInTimeSlices(queues.batches(of: NodeView.replicaBatch)) { batch, broker in
@@ -39,7 +32,7 @@ struct Leaders {
             }
             return part
         }
-        var answer = Answer(queues: queues.count, without_leader: parts.flatMap(\.leaderless))
+        var answer = QueueLeaders(queues: queues.count, leaderless: parts.flatMap(\.leaderless))
         for (node, count) in parts.flatMap(\.leaders) {
             answer.leaders[Nodes.name(of: node, in: topology), default: 0] += count
         }

@@ -197,9 +197,9 @@ struct Membership {
     private func perform(
         _ check: RemovalCheck?, returnsLeaders: Bool = false,
         _ plan: @escaping @Sendable ([QueueRecord]) async throws -> Plan
-    ) async throws -> Count {
+    ) async throws -> RebalanceResult {
         try await view.changeSerializer.perform {
-            var count = Count(queues: 0)
+            var count = RebalanceResult()
             var plannedIDs: Set<UInt64> = []
             for _ in 1...Membership.maxPlanningRounds {
                 let records = try await view.read { $0.topology }.groups
@@ -240,15 +240,9 @@ struct Membership {
         return appliedCount
     }
 
-    private struct Count: ResponseEncodable {
-        var queues: Int
-        /// The number of queues that stay under-replicated because there are too few nodes.
-        var short: Int?
-    }
-
     /// Spreads replicas and leaderships over all nodes except `excludedNames`, and replaces lost replicas. A node that
     /// is down keeps its replicas, because it may return soon.
-    private func rebalance(without excludedNames: [String], _ check: RemovalCheck) async throws -> Count {
+    private func rebalance(without excludedNames: [String], _ check: RemovalCheck) async throws -> RebalanceResult {
         try await perform(check, returnsLeaders: true) { records in
             let excludedNodes = try await view.read { broker in
                 try excludedNames.map { try Membership.node(named: $0, broker) }
@@ -259,7 +253,7 @@ struct Membership {
     }
 
     /// Assigns the replicas that queues lack to nodes that are down.
-    private func reserve() async throws -> Count {
+    private func reserve() async throws -> RebalanceResult {
         try await perform(nil) { records in
             var planner = try await rebalancer(of: records, without: [])
             return Plan(moves: planner.reservations(), short: planner.underReplicatedCount)
@@ -318,7 +312,7 @@ struct Membership {
 
     /// Adds a member on a node to all queues (`"strategy": "all"`), or to those with an even member count. Queues at
     /// the member limit are skipped.
-    private func grow(on name: String, _ body: JSON, _ principal: Principal) async throws -> Count {
+    private func grow(on name: String, _ body: JSON, _ principal: Principal) async throws -> RebalanceResult {
         try principal.checkAdministrator()
         let strategy = body["strategy"]?.string ?? "all"
         guard strategy == "all" || strategy == "even" else {
@@ -346,7 +340,8 @@ struct Membership {
     }
 
     /// Removes all replicas on a node, except those that are their queue's only one.
-    private func shrink(on name: String, _ check: RemovalCheck, _ principal: Principal) async throws -> Count {
+    private func shrink(on name: String, _ check: RemovalCheck, _ principal: Principal) async throws -> RebalanceResult
+    {
         try principal.checkAdministrator()
         return try await perform(check) { records in
             let node = try await view.read { try Membership.node(named: name, $0) }

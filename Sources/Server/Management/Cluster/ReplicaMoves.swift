@@ -9,25 +9,7 @@ import Topology
 
 /// `/api/warren/moves`: the changes of replicas that have not finished, for all queues or for `vhost` and `name`.
 struct ReplicaMoves {
-    private static let maxListedQueues = 10
-
     let view: NodeView
-
-    private struct Move: Encodable, Sendable {
-        var name: String
-        var vhost: String
-        /// Why the change cannot finish now.
-        var blocked: String?
-    }
-
-    private struct Answer: ResponseEncodable {
-        var count: Int
-        var blocked_count: Int
-        /// The first few changes. Blocked changes come last.
-        var queues: [Move]
-        /// Whether a leader is copying data to a new replica, and the copy is making progress.
-        var copying: Bool
-    }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/moves") { request, context in
@@ -38,17 +20,15 @@ struct ReplicaMoves {
         }
     }
 
-    private func answer(for queue: QueueRecord?) async throws -> Answer {
+    private func answer(for queue: QueueRecord?) async throws -> PendingMoves {
         let topology = try await view.read { $0.topology }
         let pending = (queue.map { [$0] } ?? topology.groups).filter { $0.membership?.isSettled == false }
         let moves = try await view.mapInTimeSlices(pending) { queue, broker in
-            Move(name: queue.name, vhost: queue.vhost, blocked: ReplicaMoves.blockingReason(to: queue, broker))
+            ListedQueue(name: queue.name, vhost: queue.vhost, blocked: ReplicaMoves.blockingReason(to: queue, broker))
         }
         let (blocked, running) = (moves.filter { $0.blocked != nil }, moves.filter { $0.blocked == nil })
         let copying = running.isEmpty ? [] : try await view.askAllNodes(CopyingRequest(group: queue?.id))
-        return Answer(
-            count: moves.count, blocked_count: blocked.count,
-            queues: Array((running + blocked).prefix(ReplicaMoves.maxListedQueues)), copying: copying.contains(true))
+        return PendingMoves(running: running, blocked: blocked, isCopying: copying.contains(true))
     }
 
     private static func blockingReason(to queue: QueueRecord, _ broker: NodeBroker) -> String? {

@@ -10,30 +10,12 @@ import Topology
 
 /// `/api/warren/stop-obstacles`: the groups that would lose their quorum if this node stopped, by blocking reason.
 struct StopObstacles {
-    /// The number of queues that are named for each blocking reason.
-    private static let maxListedQueues = 10
     /// How long peers may take to report their state.
     private static let timeout = Interval.milliseconds(500)
     /// How long a stop hook counts as waiting after its last request. It asks several times a second.
     private static let hookLifetime = Interval.seconds(3)
 
     let view: NodeView
-
-    private struct Answer: ResponseEncodable, Sendable {
-        /// The keys are the raw values of `StopBlockingReason`.
-        var obstacles: [String: AffectedGroups] = [:]
-        var unreachable: [String] = []
-        /// The other nodes that are drained. They count like unreachable ones.
-        var drained: [String] = []
-        /// Whether every other running node is drained or has a waiting stop hook.
-        var others_stopping = false
-    }
-
-    private struct AffectedGroups: Encodable, Sendable {
-        var metadata = false
-        var queue_count = 0
-        var queues: [String] = []
-    }
 
     /// A stop hook must work without a login, because a node that has not joined a cluster has no users.
     func addOpenRoutes(to group: RouterGroup<ManagementContext>) {
@@ -52,9 +34,9 @@ struct StopObstacles {
         group.get("warren/stop-obstacles/queues") { _, context in try await answer(for: context.principal) }
     }
 
-    private func answer(for principal: Principal) async throws -> Answer {
+    private func answer(for principal: Principal) async throws -> StopReport {
         let nodes = try await Nodes(view: view).list(within: StopObstacles.timeout)
-        guard nodes.count > 1 else { return Answer() }
+        guard nodes.count > 1 else { return StopReport() }
         let ownID = try await view.read { $0.nodeID.rawValue }
         let others = nodes.filter { $0.running && $0.id != ownID }
         let drained = others.filter(\.isDrained)
@@ -65,13 +47,14 @@ struct StopObstacles {
             (group, StopObstacles.obstacle(of: group, without: drainedIDs, broker))
         }
         let topology = try await view.read { $0.topology }
-        var answer = Answer(
-            unreachable: nodes.filter { !$0.running }.map(\.name), drained: drained.map(\.name),
-            others_stopping: others.allSatisfy { $0.isDrained || $0.about_to_stop == true })
+        var answer = StopReport()
+        answer.unreachable = nodes.filter { !$0.running }.map(\.name)
+        answer.drained = drained.map(\.name)
+        answer.others_stopping = others.allSatisfy { $0.isDrained || $0.about_to_stop == true }
         for case (let group, let obstacle?) in obstacles {
-            var affected = answer.obstacles[obstacle.rawValue] ?? AffectedGroups()
+            var affected = answer.obstacles[obstacle.rawValue] ?? StopReport.AffectedGroups()
             if group == .topology { affected.metadata = true } else { affected.queue_count += 1 }
-            if affected.queues.count < StopObstacles.maxListedQueues, let queue = topology.queue(group: group),
+            if affected.queues.count < AffectedQueues.maxListed, let queue = topology.queue(group: group),
                 principal.sees(vhost: queue.vhost, in: topology)
             {
                 affected.queues.append(HealthCheckResult.Component(queue).readable_name)

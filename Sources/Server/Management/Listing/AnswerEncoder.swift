@@ -36,3 +36,7 @@ extension Response {
 
 // `ManagementFormat` does not depend on Hummingbird.
 extension HealthView: ResponseEncodable {}
+extension PendingMoves: ResponseEncodable {}
+extension QueueLeaders: ResponseEncodable {}
+extension StopReport: ResponseEncodable {}
+extension RebalanceResult: ResponseEncodable {}
