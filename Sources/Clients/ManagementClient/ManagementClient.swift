@@ -242,11 +242,10 @@ package actor ManagementClient {
     /// Imports definitions into the cluster or one virtual host.
     ///
     /// - Parameter skipsUnsupported: whether to skip unsupported items and import the rest.
-    /// - Returns: descriptions of the items that have no effect, and of those that were skipped.
     @discardableResult
     package func importDefinitions(
         _ definitions: [UInt8], into vhost: String?, skipsUnsupported: Bool = false
-    ) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
+    ) async throws(ManagementFailure) -> DefinitionsReport {
         let exchange = HTTPExchange(
             method: .POST,
             path: try ManagementClient.path(
@@ -254,9 +253,7 @@ package actor ManagementClient {
             headers: ["authorization": authorization], body: ByteBuffer(bytes: definitions))
         let answer = try await run(exchange, .definitions)
         // RabbitMQ returns an empty body.
-        let report = answer.isEmpty ? .null : try ManagementClient.decode(answer)
-        func lines(_ name: String) -> [String] { report[name]?.array?.compactMap(\.string) ?? [] }
-        return (lines("kept"), lines("skipped"))
+        return try (answer.isEmpty ? .null : ManagementClient.decode(answer)).decoded()
     }
 
     /// Returns a client for the single node at `host:port`, with this client's URL scheme. `limit` can only shorten the

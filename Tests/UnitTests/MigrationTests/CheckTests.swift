@@ -11,7 +11,8 @@ import Testing
         options.skipsUnsupported = skips
         let transfer = DefinitionsTransfer(from: source, to: target, selection: options.selection, user: "guest")
         let cluster = ClusterChecks(
-            source: source, target: target, options: options, transfer: transfer, dryRun: ([], skipped),
+            source: source, target: target, options: options, transfer: transfer,
+            dryRun: DefinitionsReport(kept: [], skipped: skipped),
             targetHosts: [])
         let queues = QueueChecks(source: source, target: target, options: options)
         return CheckReport(cluster.findings + queues.findings, source: source, options: options)

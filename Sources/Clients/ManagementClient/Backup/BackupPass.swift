@@ -21,7 +21,7 @@ struct BackupPass {
     /// Once a message may be missing, the pass copies nothing more, and only looks for further `sources`.
     private var isInDoubt = false
     /// The answer of `warren/routes` after `catalog` was read again.
-    private var routesOfCatalog = JSON.null
+    private var routesOfCatalog: RoutesView?
     private(set) var catalog: BackupCatalog
     private(set) var summary = BackupSummary()
     private(set) var pauses = PauseBackup()
@@ -60,8 +60,8 @@ struct BackupPass {
         return pass
     }
 
-    private static func routes(_ client: ManagementClient) async throws -> JSON {
-        try await client.retrying { try await client.get(["warren", "routes"]) }
+    private static func routes(_ client: ManagementClient) async throws -> RoutesView {
+        try await client.retrying { try await client.get(["warren", "routes"]) }.decoded()
     }
 
     private var groups: [[QualifiedQueue]] { catalog.order.groups(of: catalog.queues) }
@@ -71,14 +71,13 @@ struct BackupPass {
     }
 
     /// - Parameter routes: as they were before the catalog was read.
-    private mutating func writeAlong(_ routes: JSON, to file: inout BackupFile) async throws {
+    private mutating func writeAlong(_ routes: RoutesView, to file: inout BackupFile) async throws {
         try writeDefinitions(to: &file)
         for group in groups {
             let images = try await write(group, to: &file)
             if images.contains(where: { $0.mayHaveMoved(since: start) }) { isInDoubt = true }
-            if try noteSources(images) || isDeleted(group, images, since: routes), !isInDoubt {
-                let lastChange = try await BackupPass.routes(client).required("last_change")
-                isInDoubt = try lastChange > routes.required("generation")
+            if noteSources(images) || isDeleted(group, images, since: routes), !isInDoubt {
+                isInDoubt = try await BackupPass.routes(client).last_change > routes.generation
             }
         }
     }
@@ -88,7 +87,9 @@ struct BackupPass {
         for queue in groups.joined() where !written.contains(queue) {
             let images = try await write([queue], to: &file)
             if noteSources(images) { isInDoubt = true }
-            if try isDeleted([queue], images, since: routesOfCatalog), catalog.hasUnconsumedMessages(queue) {
+            if let routesOfCatalog, isDeleted([queue], images, since: routesOfCatalog),
+                catalog.hasUnconsumedMessages(queue)
+            {
                 noteDeletion(of: queue)
             }
         }
@@ -107,10 +108,9 @@ struct BackupPass {
     }
 
     /// A queue that has been deleted, and perhaps declared again, cannot tell where its messages went.
-    private func isDeleted(_ group: [QualifiedQueue], _ images: [RemoteImage], since routes: JSON) throws -> Bool {
-        let lastID = try routes.required("last_queue_id")
-        return catalog.details[group[0]]?.isStreamType == false
-            && images.count { $0.queueID ?? .max <= lastID } < group.count
+    private func isDeleted(_ group: [QualifiedQueue], _ images: [RemoteImage], since routes: RoutesView) -> Bool {
+        catalog.details[group[0]]?.isStreamType == false
+            && images.count { $0.queueID ?? .max <= routes.last_queue_id } < group.count
     }
 
     /// An operator may have moved the messages first. Deletions in every pass are those of an application, and must not

@@ -1,5 +1,5 @@
 import Foundation
-import ManagementFormat
+package import ManagementFormat
 import NIOCore
 import Primitives
 import Topology
@@ -25,22 +25,6 @@ package struct BackupSummary: Hashable, Sendable {
     package var omissions: [String] = []
     /// Whether a stream or a history lacks messages that no operator has given up.
     package var lacksMessages = false
-}
-
-package struct MQTTContents: Hashable, Sendable {
-    package private(set) var sessions: Int64 = 0
-    package private(set) var queued: Int64 = 0
-    package private(set) var retained: Int64 = 0
-
-    /// - Parameter page: the counts that a node reports for one page.
-    fileprivate func adding(_ page: JSON?) throws(ManagementFailure) -> MQTTContents {
-        let page = page ?? .null
-        var sum = self
-        try sum.sessions &+= page.required("sessions")
-        try sum.queued &+= page.required("queued")
-        try sum.retained &+= page.required("retained")
-        return sum
-    }
 }
 
 /// Backs up a running cluster's definitions and durable queues to a file, and restores them. Each queue is a
@@ -106,9 +90,9 @@ package struct ClusterBackup: Sendable {
                 guard let end = answer.firstIndex(of: UInt8(ascii: "\n")) else {
                     throw ManagementFailure.malformed("a page of an MQTT store has no cursor")
                 }
-                let header = try ManagementClient.decode(Array(answer[..<end]))
-                cursor = header["next"]?.string ?? ""
-                total = try total.adding(header["contents"])
+                let header: MQTTPageHeader = try ManagementClient.decode(Array(answer[..<end])).decoded()
+                cursor = header.next.string ?? ""
+                total = total.adding(header.contents)
                 try file.require(version: 2)
                 try file.append(.mqtt(vhost: vhost, page: Bytes(Array(answer[(end + 1)...]))))
             } while !cursor.isEmpty
@@ -197,10 +181,11 @@ package struct ClusterBackup: Sendable {
                 let body = page.withUnsafeBytes { ByteBuffer(bytes: $0) }
                 let path = ["warren", "mqtt", vhost, "backup"]
                 let answer = try await client.retrying { try await client.restore(body, to: path) }
-                let refused = Int(try answer.required("refused"))
-                if refused > 0 { summary.refused["the MQTT store of virtual host '\(vhost)'", default: 0] += refused }
-                summary.mqtt = try (summary.mqtt ?? MQTTContents()).adding(answer["contents"])
-                summary.existingSessions += Int(try answer.required("existing_sessions"))
+                let result = try answer.decoded(as: MQTTRestoreResult.self)
+                let store = "the MQTT store of virtual host '\(vhost)'"
+                if result.refused > 0 { summary.refused[store, default: 0] += result.refused }
+                summary.mqtt = (summary.mqtt ?? MQTTContents()).adding(result.contents)
+                summary.existingSessions += result.existing_sessions
             case .history: break
             case .end(let messages, _):
                 summary.messages = messages

@@ -1,4 +1,4 @@
-import ManagementFormat
+package import ManagementFormat
 import Primitives
 import Topology
 
@@ -16,7 +16,7 @@ package struct ClusterChecks {
 
     package init(
         source: ClusterSnapshot, target: ClusterSnapshot, options: MigrationOptions, transfer: DefinitionsTransfer,
-        dryRun: (kept: [String], skipped: [String]), targetHosts: [String]
+        dryRun: DefinitionsReport, targetHosts: [String]
     ) {
         self.source = source
         self.target = target

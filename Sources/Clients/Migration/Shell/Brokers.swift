@@ -150,9 +150,8 @@ struct TargetBroker: Sendable {
         return MigrationShovel.all(parameters: parameters, statuses: try await client.get(["shovels"]).array ?? [])
     }
 
-    func dryRunImport(_ document: JSON) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
-        let report = try await client.post(["warren", "definitions", "check"], document)
-        return (report.items("kept").compactMap(\.string), report.items("skipped").compactMap(\.string))
+    func dryRunImport(_ document: JSON) async throws(ManagementFailure) -> DefinitionsReport {
+        try await client.post(["warren", "definitions", "check"], document).decoded()
     }
 
     func putShovel(for queue: QueueName, _ value: JSON) async throws(ManagementFailure) {

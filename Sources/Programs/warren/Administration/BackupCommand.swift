@@ -1,5 +1,6 @@
 import ArgumentParser
 import ManagementClient
+import ManagementFormat
 
 struct BackupCommand: ReadingCommand {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import ManagementClient
+import ManagementFormat
 
 struct DefinitionsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -29,13 +29,6 @@ struct Backups {
     /// How many messages a restore decodes at a time. Small ones take many times their size in memory.
     private static let messagesPerStep = 16_384
 
-    private struct RoutesView: ResponseEncodable {
-        var generation: UInt64
-        var last_change: UInt64
-        /// A queue that is declared later gets a higher ID.
-        var last_queue_id: UInt64
-    }
-
     private struct HoldView: ResponseEncodable {
         var hold: UInt64
     }
@@ -72,8 +65,8 @@ struct Backups {
             try await view.refresh()
             return try await view.read {
                 RoutesView(
-                    generation: $0.topology.generation, last_change: $0.topology.lastRouteChange,
-                    last_queue_id: $0.topology.lastID)
+                    generation: $0.topology.generation, lastChange: $0.topology.lastRouteChange,
+                    lastQueueID: $0.topology.lastID)
             }
         }
         group.post("queues/:vhost/:name/hold") { request, context in

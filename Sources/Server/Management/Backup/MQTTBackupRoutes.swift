@@ -11,19 +11,10 @@ import Topology
 
 /// The routes through which `warren backup` and `warren restore` copy MQTT stores. Any node answers an administrator.
 ///
-/// `GET /api/warren/mqtt/VHOST/backup?from=CURSOR` returns a line of JSON and a page of records. The line has the
-/// `next` cursor, unless the page is the last, and the page's `contents`. A `POST` of a page to the same path restores
-/// its records, and can be repeated.
+/// `GET /api/warren/mqtt/VHOST/backup?from=CURSOR` returns an `MQTTPageHeader` on one line, and a page of records.
+/// A `POST` of a page to the same path restores its records, and can be repeated.
 struct MQTTBackupRoutes {
     let view: NodeView
-
-    private struct RestoreResult: ResponseEncodable {
-        /// The records that did not fit within the store's limits.
-        var refused: Int
-        /// The sessions that were not restored because the store already has them.
-        var existing_sessions: Int
-        var contents: JSON
-    }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/mqtt/:vhost/backup") { request, context in
@@ -35,7 +26,7 @@ struct MQTTBackupRoutes {
                 throw HTTPError(.notFound)
             }
             let contents = MQTTBackupRoutes.contents(of: try RestoreCommand.all(in: page))
-            let head: JSON = ["next": next.map { .string($0.token) } ?? .null, "contents": contents]
+            let head = try JSON(of: MQTTPageHeader(next: next?.token, contents))
             var body = ByteBuffer(string: "\(head)\n")
             page.withUnsafeBytes { _ = body.writeBytes($0) }
             return body
@@ -48,7 +39,7 @@ struct MQTTBackupRoutes {
         }
     }
 
-    private func restore(_ page: Bytes, into store: MQTTStorePath) async throws -> RestoreResult {
+    private func restore(_ page: Bytes, into store: MQTTStorePath) async throws -> MQTTRestoreResult {
         let records: [RestoreCommand]
         do {
             records = try RestoreCommand.all(in: page)
@@ -70,23 +61,19 @@ struct MQTTBackupRoutes {
         let outcomes = try await store.submit(records.map(MQTTStoreCommand.restore))
         guard !outcomes.contains(.gone) else { throw HTTPError(.notFound, message: "the MQTT store was deleted") }
         let existingCount = zip(records, outcomes).count { if case .session = $0 { $1 == .notFound } else { false } }
-        return RestoreResult(
-            refused: outcomes.count { $0 == .quotaExceeded }, existing_sessions: existingCount,
-            contents: MQTTBackupRoutes.contents(of: records))
+        return MQTTRestoreResult(
+            refused: outcomes.count { $0 == .quotaExceeded }, existingSessions: existingCount,
+            MQTTBackupRoutes.contents(of: records))
     }
 
-    private static func contents(of records: [RestoreCommand]) -> JSON {
-        var sessions: Int64 = 0
-        var queued: Int64 = 0
-        var retained: Int64 = 0
-        for record in records {
+    private static func contents(of records: [RestoreCommand]) -> MQTTContents {
+        records.reduce(into: MQTTContents()) { contents, record in
             switch record {
-            case .session: sessions += 1
-            case .deliveries(_, _, let deliveries): queued += Int64(deliveries.count)
-            case .retained: retained += 1
+            case .session: contents.sessions += 1
+            case .deliveries(_, _, let deliveries): contents.queued += deliveries.count
+            case .retained: contents.retained += 1
             case .message, .finish: break
             }
         }
-        return ["sessions": .integer(sessions), "queued": .integer(queued), "retained": .integer(retained)]
     }
 }

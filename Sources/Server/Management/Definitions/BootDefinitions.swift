@@ -3,6 +3,7 @@ package import Gateway
 import GatewayHost
 import Hummingbird
 package import Logging
+import ManagementFormat
 import NodeRuntime
 import Primitives
 package import Topology

@@ -1,6 +1,7 @@
 import Gateway
 import GatewayHost
 import Hummingbird
+import ManagementFormat
 import NodeRuntime
 import Primitives
 import Topology

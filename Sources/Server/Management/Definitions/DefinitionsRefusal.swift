@@ -39,9 +39,3 @@ struct DefinitionsRefused: Error, CustomStringConvertible {
         return refusals.count == 1 ? lines : "\(refusals.count) items cannot be imported: \(lines)"
     }
 }
-
-struct DefinitionsReport: ResponseEncodable {
-    /// Items that are stored for the next export but have no effect.
-    var kept: [String]
-    var skipped: [String]
-}

@@ -40,3 +40,6 @@ extension PendingMoves: ResponseEncodable {}
 extension QueueLeaders: ResponseEncodable {}
 extension StopReport: ResponseEncodable {}
 extension RebalanceResult: ResponseEncodable {}
+extension DefinitionsReport: ResponseEncodable {}
+extension MQTTRestoreResult: ResponseEncodable {}
+extension RoutesView: ResponseEncodable {}
