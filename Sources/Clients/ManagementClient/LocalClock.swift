@@ -57,7 +57,7 @@ package struct LocalClock: Sendable {
     }
 
     /// `2026-03-01 14:00:00`, in the local time zone.
-    package func text(_ time: Int64) -> String { String(textWithZone(time).prefix(19)) }
+    package func text(_ time: some BinaryInteger) -> String { String(textWithZone(Int64(clamping: time)).prefix(19)) }
 
     /// `2026-03-01 14:00:00 +01:00`.
     package func textWithZone(_ time: Int64) -> String {

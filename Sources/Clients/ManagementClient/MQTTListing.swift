@@ -2,7 +2,7 @@ package import ManagementFormat
 
 /// MQTT stores, clients, sessions and retained messages as `warren mqtt` prints them.
 package enum MQTTListing {
-    package static func stores(_ stores: [JSON]) -> String {
+    package static func stores(_ stores: [MQTTStoreView]) -> String {
         guard !stores.isEmpty else {
             return "No client has needed a persistent session, a will, a shared subscription or a retained message yet."
         }
@@ -11,12 +11,12 @@ package enum MQTTListing {
             "message_bytes", "free_bytes",
         ])
         for store in stores {
-            let online = ["online", "members"].map { (store[$0]?.array?.count).inline }.joined(separator: "/")
-            table.append(
-                store.cells("vhost", "state", "leader") + [online]
-                    + store.cells(
-                        "sessions", "connected_sessions", "subscriptions", "queued_messages", "retained_messages",
-                        "message_bytes", "free_bytes"))
+            table.append([
+                store.vhost, store.state, store.leader ?? "", "\(store.online.count)/\(store.members.count)",
+                store.sessions.cell, store.connected_sessions.cell, store.subscriptions.cell,
+                store.queued_messages.cell, store.retained_messages.cell, store.message_bytes.cell,
+                store.free_bytes.cell,
+            ])
         }
         return table.text
     }
@@ -38,35 +38,37 @@ package enum MQTTListing {
         return table.text
     }
 
-    package static func sessions(_ sessions: [JSON], _ clock: LocalClock) -> String {
+    package static func sessions(_ sessions: [MQTTSessionView], _ clock: LocalClock) -> String {
         var table = TextTable([
             "client_id", "user", "node", "queued", "queued_bytes", "subscriptions", "will", "since", "expires",
         ])
         for session in sessions {
-            let end = session["expires_at"]?.integer.map(clock.text) ?? (session["connected"] == true ? "" : "never")
-            table.append(
-                session.cells("client_id", "user") + [session["node"]?.text ?? "offline"]
-                    + session.cells("queued_messages", "queued_bytes", "subscription_count", "will_topic")
-                    + [session["since"]?.integer.map(clock.text) ?? "", end])
+            table.append([
+                session.client_id, session.user, session.node ?? "offline", "\(session.queued_messages)",
+                session.queued_bytes.cell, "\(session.subscription_count)", session.will_topic ?? "",
+                clock.text(session.since), session.expires_at.map(clock.text) ?? (session.connected ? "" : "never"),
+            ])
         }
         return table.text
     }
 
-    package static func session(_ session: JSON, _ clock: LocalClock) -> String {
+    package static func session(_ session: MQTTSessionView, _ clock: LocalClock) -> String {
         var table = TextTable(["filter", "qos", "no_local", "retain_as_published", "identifier"])
-        for subscription in session["subscriptions"]?.array ?? [] {
-            table.append(subscription.cells("filter", "qos", "no_local", "retain_as_published", "identifier"))
+        for row in session.subscriptions ?? [] {
+            table.append([
+                row.filter, "\(row.qos)", "\(row.no_local)", "\(row.retain_as_published)", row.identifier.cell,
+            ])
         }
         return sessions([session], clock) + "\n\n" + table.text
     }
 
-    package static func retained(_ messages: [JSON], _ clock: LocalClock) -> String {
+    package static func retained(_ messages: [RetainedMessageView], _ clock: LocalClock) -> String {
         var table = TextTable(["topic", "qos", "stored", "bytes", "payload"])
         for message in messages {
-            let prefix = message["payload_encoding"] == "base64" ? "base64:" : ""
-            table.append(
-                message.cells("topic", "qos") + [message["stored_at"]?.integer.map(clock.text) ?? ""]
-                    + message.cells("payload_bytes") + [prefix + (message["payload"]?.text ?? "")])
+            let text = (message.payload_encoding == "base64" ? "base64:" : "") + message.payload
+            table.append([
+                message.topic, "\(message.qos)", clock.text(message.stored_at), "\(message.payload_bytes)", text,
+            ])
         }
         return table.text
     }

@@ -45,7 +45,7 @@ extension Cluster {
     package func leader(of queue: String, vhost: String) async throws(LocalFailure) -> ClusterNode {
         let client = client(of: try requireMembers(), timeout: 600)
         if let caveat = await client.preferMajority() { Output.warn(caveat) }
-        guard let leader = node(called: try await describe(queue, vhost: vhost, through: client)["leader"]) else {
+        guard let leader = node(called: try await describe(queue, vhost: vhost, through: client).leader) else {
             throw noLeader(of: queue)
         }
         guard leader.isRunning else {
@@ -65,8 +65,8 @@ extension Cluster {
             let client = client(of: running, timeout: 10)
             _ = await client.preferMajority()
             let description = try await describe(queue, vhost: vhost, through: client)
-            if let leader = node(called: description["leader"]), leader.state == .running {
-                let replicas = description["members"]?.array?.compactMap { node(called: $0)?.number }
+            if let leader = node(called: description.leader), leader.state == .running {
+                let replicas = description.members?.compactMap { node(called: $0)?.number }
                 return (leader, running.filter { $0.number != leader.number && replicas?.contains($0.number) != false })
             }
             guard Instant.current < deadline, running.count >= majority(of: members.count) else {
@@ -76,20 +76,21 @@ extension Cluster {
         }
     }
 
+    /// An MQTT store reports its leader and members as a queue does.
     private func describe(
         _ queue: String, vhost: String, through client: ManagementClient
-    ) async throws(LocalFailure) -> JSON {
+    ) async throws(LocalFailure) -> QueueSummary {
+        let path = queue == "amq.mqtt-store" ? ["warren", "mqtt", vhost] : ["queues", vhost, queue]
         do {
-            return try await client.get(
-                queue == "amq.mqtt-store" ? ["warren", "mqtt", vhost] : ["queues", vhost, queue])
+            return QueueSummary(json: try await client.get(path))
         } catch {
             guard case .refused(404, _) = error else { throw .failed(error.description) }
             throw .failed("there is no queue '\(queue)' in virtual host '\(vhost)'")
         }
     }
 
-    private func node(called name: JSON?) -> ClusterNode? {
-        guard let name = name?.string, name.hasPrefix("warren-") else { return nil }
+    private func node(called name: String?) -> ClusterNode? {
+        guard let name, name.hasPrefix("warren-") else { return nil }
         return Int(name.dropFirst(7).prefix { $0 != "@" }).map(node)
     }
 

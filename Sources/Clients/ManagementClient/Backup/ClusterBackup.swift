@@ -64,8 +64,8 @@ package struct ClusterBackup: Sendable {
         var summary = pass.summary
         // A release without MQTT does not have the route.
         let defined = Set(pass.catalog.vhosts)
-        let stores = try await client.retrying { try await client.getIfPresent(["warren", "mqtt"])?.array ?? [] }
-        for vhost in stores.compactMap({ $0["vhost"]?.string }) where defined.contains(vhost) {
+        let stores = try await client.retrying { try await client.getIfPresent(["warren", "mqtt"]) ?? [] }
+        for vhost in try stores.decoded(as: [MQTTStoreView].self).map(\.vhost) where defined.contains(vhost) {
             let total = try await write(mqttStoreOf: vhost, to: &file, after: summary.mqtt ?? MQTTContents())
             summary.mqtt = total ?? summary.mqtt
         }

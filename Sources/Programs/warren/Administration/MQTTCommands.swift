@@ -31,9 +31,10 @@ struct MQTTCommands: AsyncParsableCommand {
             let answer = try await namingNotFound("virtual host '\(vhost ?? "")'") { () throws(ManagementFailure) in
                 try await client.get(["warren", "mqtt"] + (vhost.map { [$0] } ?? []))
             }
-            let stores = answer.array ?? [answer]
-            print(format.isJSON ? JSON.array(stores).description : MQTTListing.stores(stores))
-            return !stores.contains { $0["state"] == "unavailable" }
+            let list = JSON.array(answer.array ?? [answer])
+            let stores: [MQTTStoreView] = try list.decoded()
+            print(format.isJSON ? list.description : MQTTListing.stores(stores))
+            return !stores.contains { $0.state == "unavailable" }
         }
     }
 
@@ -90,16 +91,17 @@ struct MQTTCommands: AsyncParsableCommand {
             var sessions = [JSON]()
             var matchCount = 0
             repeat {
-                let after = sessions.last?["client_id"]?.string ?? ""
+                let after = try sessions.last?.decoded(as: MQTTSessionView.self).client_id ?? ""
                 let query =
                     "prefix=\(prefix.percentEncoded)&after=\(after.percentEncoded)&count=\(count - sessions.count)"
                     + (byBacklog ? "&sort=queued_messages" : bySize ? "&sort=queued_bytes" : "")
                 let page = try await fetchPage(vhost, "sessions", query: query, by: client)
                 guard !page.items.isEmpty else { break }
                 sessions += page.items
-                matchCount = page.matchCount
+                matchCount = page.matching
             } while !byBacklog && !bySize && sessions.count < min(count, matchCount)
-            print(format.isJSON ? JSON.array(sessions).description : MQTTListing.sessions(sessions, LocalClock()))
+            let list = JSON.array(sessions)
+            print(format.isJSON ? list.description : MQTTListing.sessions(try list.decoded(), LocalClock()))
             if matchCount == 0 && !format.isJSON { printError("none in virtual host '\(vhost.name)'; see --vhost") }
             if sessions.count < matchCount { printError("\(sessions.count) of \(matchCount) sessions; see --count") }
             return true
@@ -135,7 +137,7 @@ struct MQTTCommands: AsyncParsableCommand {
             let details = try await namingNotFound(session.description) { () throws(ManagementFailure) in
                 try await client.get(session.path)
             }
-            print(format.isJSON ? details.description : MQTTListing.session(details, LocalClock()))
+            print(format.isJSON ? details.description : MQTTListing.session(try details.decoded(), LocalClock()))
             return true
         }
     }
@@ -183,10 +185,11 @@ struct MQTTCommands: AsyncParsableCommand {
             let query =
                 "count=\(count)" + (filter.map { "&filter=\($0.percentEncoded)" } ?? "")
                 + (limit.map { "&truncate=\($0)" } ?? "")
-            let (messages, matchCount) = try await fetchPage(vhost, "retained", query: query, by: client)
-            print(format.isJSON ? JSON.array(messages).description : MQTTListing.retained(messages, LocalClock()))
-            if messages.count < matchCount {
-                printError("\(messages.count) of \(matchCount) messages; use a narrower filter or --count")
+            let page = try await fetchPage(vhost, "retained", query: query, by: client)
+            let list = JSON.array(page.items)
+            print(format.isJSON ? list.description : MQTTListing.retained(try list.decoded(), LocalClock()))
+            if page.items.count < page.matching {
+                printError("\(page.items.count) of \(page.matching) messages; use a narrower filter or --count")
             }
             return true
         }
@@ -206,7 +209,7 @@ struct MQTTCommands: AsyncParsableCommand {
             let answer = try await namingNotFound("virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
                 try await client.delete(vhost.mqttPath + ["retained"], query: "filter=\(filter.percentEncoded)")
             }
-            print("Deleted \(plural(answer["removed"]?.integer, "retained message")).")
+            print("Deleted \(plural(try answer.decoded(as: RetainedRemoval.self).removed, "retained message")).")
             return true
         }
     }
@@ -240,13 +243,9 @@ extension VirtualHostOption {
 extension NodeCommand {
     fileprivate func fetchPage(
         _ vhost: VirtualHostOption, _ list: String, query: String, by client: ManagementClient
-    ) async throws(ManagementFailure) -> (items: [JSON], matchCount: Int) {
-        let page = try await namingNotFound("virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
-            try await client.get(vhost.mqttPath + [list], query: query)
+    ) async throws(ManagementFailure) -> MQTTPage<JSON> {
+        try await namingNotFound("virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
+            try await client.get(vhost.mqttPath + [list], query: query).decoded()
         }
-        guard let items = page["items"]?.array, let matchCount = page["matching"]?.integer else {
-            throw .malformed("the answer has no items")
-        }
-        return (items, Int(clamping: matchCount))
     }
 }

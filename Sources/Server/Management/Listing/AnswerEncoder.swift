@@ -43,3 +43,7 @@ extension RebalanceResult: ResponseEncodable {}
 extension DefinitionsReport: ResponseEncodable {}
 extension MQTTRestoreResult: ResponseEncodable {}
 extension RoutesView: ResponseEncodable {}
+extension MQTTPage: ResponseEncodable {}
+extension MQTTSessionView: ResponseEncodable {}
+extension MQTTStoreView: ResponseEncodable {}
+extension RetainedRemoval: ResponseEncodable {}

@@ -22,15 +22,6 @@ struct MQTTRoutes {
     /// The response size in bytes after which no further retained messages are added.
     private static let retainedByteLimit = 4 << 20
 
-    private struct Page<Item: Encodable>: ResponseEncodable {
-        var items: [Item]
-        var matching: Int
-    }
-
-    private struct Removed: ResponseEncodable {
-        var removed: Int
-    }
-
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/mqtt") { _, context in
             try context.principal.checkMonitor()
@@ -71,7 +62,7 @@ struct MQTTRoutes {
             guard let filter = request.queryObject["filter"]?.string else {
                 throw HTTPError(.badRequest, message: "the 'filter' parameter is required")
             }
-            return Removed(removed: try await clearRetained(in: store, try MQTTRoutes.filter(filter)))
+            return RetainedRemoval(removed: try await clearRetained(in: store, try MQTTRoutes.filter(filter)))
         }
     }
 
@@ -151,17 +142,18 @@ struct MQTTRoutes {
         return selection
     }
 
-    private func sessions(in store: MQTTStorePath, _ selection: SessionSelection) async throws -> Page<MQTTSessionView>
-    {
+    private func sessions(
+        in store: MQTTStorePath, _ selection: SessionSelection
+    ) async throws -> MQTTPage<MQTTSessionView> {
         guard case .sessions(let sessions, let matching) = try await store.ask(.sessions(selection)) else {
-            return Page(items: [], matching: 0)
+            return MQTTPage(items: [], matching: 0)
         }
         let topology = try await view.read { $0.topology }
         let items = sessions.map { session in
             MQTTSessionView(
                 session, node: session.node.map { Nodes.name(of: $0, in: topology) }, isDetailed: selection.isExact)
         }
-        return Page(items: items, matching: matching)
+        return MQTTPage(items: items, matching: matching)
     }
 
     // MARK: Retained messages
@@ -182,12 +174,12 @@ struct MQTTRoutes {
     }
 
     /// Lists the messages oldest first.
-    private func retained(in store: MQTTStorePath, _ query: JSON) async throws -> Page<RetainedMessageView> {
+    private func retained(in store: MQTTStorePath, _ query: JSON) async throws -> MQTTPage<RetainedMessageView> {
         let filters = try query["filter"]?.string.map { [try MQTTRoutes.filter($0)] } ?? []
         let count = Int(min(try query.wholeNumber("count") ?? 100, UInt64(MQTTRoutes.retainedLimit)))
         let options = try MessageRequest(showing: query)
         guard case .retained(let matches, var page) = try await store.ask(.retained(filters)) else {
-            return Page(items: [], matching: 0)
+            return MQTTPage(items: [], matching: 0)
         }
         var remainingIDs = matches.prefix(count).map(\.message)[...]
         var size = 0
@@ -200,7 +192,7 @@ struct MQTTRoutes {
             remainingIDs = remainingIDs.dropFirst(page.messages.count)
             guard !remainingIDs.isEmpty, size < MQTTRoutes.retainedByteLimit,
                 case .messages(let next) = try await store.ask(.messages(Array(remainingIDs)))
-            else { return Page(items: items, matching: matches.count) }
+            else { return MQTTPage(items: items, matching: matches.count) }
             page = next
         }
     }
