@@ -10,7 +10,7 @@ package enum StreamListing {
         for stream in streams {
             table.append([
                 stream.name, stream.vhost, stream.leader ?? "", stream.onlineCell, stream.messages.inline,
-                stream.first_offset.cell, stream.first_timestamp.map { clock.text(Int64(clamping: $0)) } ?? "",
+                stream.first_offset.cell, stream.first_timestamp.map(clock.text) ?? "",
                 stream.disk_bytes.cell, stream.consumers.inline, stream.max_offset_lag.cell, state(of: stream),
                 stream.countsCell,
             ])
@@ -25,29 +25,26 @@ package enum StreamListing {
     }
 
     /// One message on one line: its offset, time, routing key and body.
-    package static func line(_ message: JSON, _ clock: LocalClock) -> String {
-        var cells = [message["offset"]?.text ?? "", message["timestamp"]?.integer.map(clock.text) ?? ""]
-        if let reason = message["unreadable"]?.string {
+    package static func line(_ message: StreamMessageView, _ clock: LocalClock) -> String {
+        var cells = ["\(message.offset)", message.timestamp.map(clock.text) ?? ""]
+        if let reason = message.unreadable {
             cells.append("(\(reason))")
         } else {
-            let prefix = message["payload_encoding"] == "base64" ? "base64:" : ""
-            cells += [message["routing_key"]?.text ?? "", prefix + (message["payload"]?.text ?? "")]
+            let prefix = message.payload_encoding == "base64" ? "base64:" : ""
+            cells += [message.routing_key ?? "", prefix + (message.payload ?? "")]
         }
         return cells.map(\.printable).joined(separator: "  ")
     }
 
     /// The extent of a stream, followed by a row for each stored offset and each connected consumer.
-    package static func offsets(_ stream: JSON) throws(ManagementFailure) -> String {
-        let first = try stream.required("first_offset")
-        let next = try stream.required("next_offset")
+    package static func offsets(_ stream: StreamOffsets) -> String {
+        let (first, next) = (stream.first_offset, stream.next_offset)
         let extent =
             first == next
             ? "The stream is empty. Its next offset is \(next)." : "The stream holds offsets \(first) to \(next - 1)."
         var table = TextTable(["name", "kind", "offset", "lag"])
-        for (member, kind) in [("offsets", "stored"), ("consumers", "connected")] {
-            for row in stream[member]?.array ?? [] {
-                table.append([row["name"]?.text ?? "", kind, row["offset"]?.text ?? "", row["offset_lag"]?.text ?? ""])
-            }
+        for (rows, kind) in [(stream.offsets, "stored"), (stream.consumers ?? [], "connected")] {
+            for row in rows { table.append([row.name, kind, row.offset.text, row.offset_lag.cell]) }
         }
         return extent + "\n" + table.text
     }

@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test func aStreamWithoutOffsetsIsNotCalledEmpty() {
-        let failure = #expect(throws: ManagementFailure.self) { try StreamListing.offsets([:]) }
+        let failure = #expect(throws: ManagementFailure.self) { try ([:] as JSON).decoded(as: StreamOffsets.self) }
         #expect(failure?.description == "unexpected answer: the number 'first_offset' is missing")
     }
 

@@ -108,26 +108,23 @@ struct StreamCommands: AsyncParsableCommand {
             let isArray = isJSON && !follow
             var position = from.map { "\($0.parameterName)=\($0.value)" } ?? "offset=first"
             var printedCount = 0
-            var end = Int64.max
+            var end = UInt64.max
             while printedCount < limit {
                 let query = "\(position)&count=\(limit - printedCount)" + (truncate.map { "&truncate=\($0)" } ?? "")
                 let page = try await namingNotFound(stream.description) { () throws(ManagementFailure) in
-                    try await client.get(stream.path + ["messages"], query: query)
+                    try await client.get(stream.path + ["messages"], query: query).decoded(as: StreamPage<JSON>.self)
                 }
-                guard let messages = page["messages"]?.array, let next = page["next_offset"]?.integer else {
-                    throw .malformed("the answer has no messages")
-                }
-                for message in messages {
-                    let text = isJSON ? message.description : StreamListing.line(message, clock)
+                for message in page.messages {
+                    let text = isJSON ? message.description : StreamListing.line(try message.decoded(), clock)
                     print(isArray ? (printedCount == 0 ? "[" : ",") + text : text)
                     printedCount += 1
                 }
                 fflush(nil)
-                position = "offset=\(next)"
+                position = "offset=\(page.next_offset)"
                 // Without a fixed end, a fast publisher would keep the command from finishing.
-                end = min(end, try page.required("end_offset"))
-                guard follow || (next < end && !messages.isEmpty) else { break }
-                if messages.isEmpty { try? await Task.sleep(for: Read.pollInterval) }
+                end = min(end, page.end_offset)
+                guard follow || (page.next_offset < end && !page.messages.isEmpty) else { break }
+                if page.messages.isEmpty { try? await Task.sleep(for: Read.pollInterval) }
             }
             if isArray { print(printedCount == 0 ? "[]" : "]") }
             return true
@@ -177,7 +174,8 @@ struct StreamCommands: AsyncParsableCommand {
             }
             guard case .object(var members) = storedOffsets else { throw .malformed("the answer has no offsets") }
             members["consumers"] = .array((queue["consumer_details"]?.array ?? []).compactMap(Offsets.row))
-            print(format.isJSON ? JSON.object(members).description : try StreamListing.offsets(.object(members)))
+            let answer = JSON.object(members)
+            print(format.isJSON ? answer.description : StreamListing.offsets(try answer.decoded()))
             return true
         }
 
@@ -212,9 +210,9 @@ struct StreamCommands: AsyncParsableCommand {
                 try await client.post(
                     stream.path + ["truncate"], [before.parameterName: .string(before.value)], isOnce: true)
             }
-            let removed = plural(result["removed"]?.integer, "message")
-            let first = (result["first_offset"]?.integer).inline
-            let text = "Removed \(removed). The stream now starts at offset \(first)."
+            let truncation: StreamTruncation = try result.decoded()
+            let removed = plural(truncation.removed, "message")
+            let text = "Removed \(removed). The stream now starts at offset \(truncation.first_offset)."
             print(format.isJSON ? result.description : text)
             return true
         }

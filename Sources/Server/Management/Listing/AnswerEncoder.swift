@@ -47,3 +47,6 @@ extension MQTTPage: ResponseEncodable {}
 extension MQTTSessionView: ResponseEncodable {}
 extension MQTTStoreView: ResponseEncodable {}
 extension RetainedRemoval: ResponseEncodable {}
+extension StreamOffsets: ResponseEncodable {}
+extension StreamPage: ResponseEncodable {}
+extension StreamTruncation: ResponseEncodable {}

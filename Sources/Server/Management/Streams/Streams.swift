@@ -12,63 +12,9 @@ struct Streams {
     /// The maximum number of messages per response. A response also ends after about 1 MiB of stored messages.
     private static let pageLimit: UInt64 = 1_000
 
-    private struct Page: ResponseEncodable {
-        var messages: [Message]
-        var next_offset: UInt64
-        /// The offset after the stream's last message.
-        var end_offset: UInt64
-    }
-
-    private struct Message: Encodable {
-        var offset: UInt64
-        var timestamp: UInt64
-        /// Why the message cannot be shown. If it is set, the fields below are omitted.
-        var unreadable: String?
-        var exchange: String?
-        var routing_key: String?
-        var properties: JSON?
-        var payload: String?
-        var payload_encoding: String?
-        var payload_bytes: Int?
-
-        init(_ record: StreamRecord, _ options: MessageRequest) {
-            offset = record.offset
-            timestamp = record.time.milliseconds
-            guard let messageView = record.envelope.flatMap({ MessageJSON(envelope: $0, options) }) else {
-                unreadable = record.isCompressed ? "part of a compressed sub-batch" : "not a valid message"
-                return
-            }
-            exchange = messageView.exchange
-            routing_key = messageView.routing_key
-            properties = messageView.properties
-            payload = messageView.payload
-            payload_encoding = messageView.payload_encoding
-            payload_bytes = messageView.payload_bytes
-        }
-    }
-
-    private struct Offsets: ResponseEncodable {
-        struct StoredOffset: Encodable {
-            var name: String
-            var offset: UInt64
-            /// The messages after that offset that the stream still has.
-            var offset_lag: UInt64
-        }
-
-        var first_offset: UInt64
-        var next_offset: UInt64
-        var offsets: [StoredOffset]
-    }
-
     private struct Tracking: ResponseEncodable {
         var offsets: [String: UInt64]?
         var writers: [String: UInt64]?
-    }
-
-    private struct Truncation: ResponseEncodable {
-        var removed: UInt64
-        var first_offset: UInt64
-        var next_offset: UInt64
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
@@ -92,7 +38,7 @@ struct Streams {
             let (removed, status) = try await StreamPath(view, context).runOperation {
                 $0.truncate($1, before: position, $2)
             }
-            return Truncation(removed: removed, first_offset: status.firstOffset, next_offset: status.nextOffset)
+            return StreamTruncation(removed: removed, first: status.firstOffset, next: status.nextOffset)
         }
         group.get("stream/:vhost/:name/tracking") { request, context in
             let (offsets, sequences) = try await StreamPath(view, context).runOperation { $0.streamTracking($1, $2) }
@@ -105,26 +51,26 @@ struct Streams {
         }
     }
 
-    private func messages(of stream: StreamPath, _ query: JSON) async throws -> Page {
+    private func messages(of stream: StreamPath, _ query: JSON) async throws -> StreamPage<StreamMessageView> {
         let count = Int(min(try query.wholeNumber("count") ?? 20, Streams.pageLimit))
         let options = try MessageRequest(showing: query)
         let read = try await stream.read(from: try query.streamPosition() ?? .first, limit: count)
-        return Page(
-            messages: read.records.map { Message($0, options) },
-            next_offset: read.records.last.map { $0.offset + 1 } ?? read.startOffset, end_offset: read.endOffset)
+        return StreamPage(
+            read.records.map { StreamMessageView($0, options) },
+            next: read.records.last.map { $0.offset + 1 } ?? read.startOffset, end: read.endOffset)
     }
 
-    private func offsets(of stream: StreamPath) async throws -> Offsets {
+    private func offsets(of stream: StreamPath) async throws -> StreamOffsets {
         let storedOffset = try await stream.runOperation { $0.streamTracking($1, $2) }.offsets
         let status = try await stream.resolve(.next).status
-        return Offsets(
-            first_offset: status.firstOffset, next_offset: status.nextOffset,
-            offsets: storedOffset.map { storedOffset in
+        return StreamOffsets(
+            first: status.firstOffset, next: status.nextOffset,
+            stored: storedOffset.map { storedOffset in
                 // A stored offset is that of the last message processed. A client can store any number.
                 let resumeOffset = storedOffset.value < status.nextOffset ? storedOffset.value + 1 : status.nextOffset
-                return Offsets.StoredOffset(
+                return StreamOffsets.Position(
                     name: storedOffset.name, offset: storedOffset.value,
-                    offset_lag: status.nextOffset - max(resumeOffset, status.firstOffset))
+                    lag: status.nextOffset - max(resumeOffset, status.firstOffset))
             })
     }
 
@@ -132,6 +78,22 @@ struct Streams {
         let consumer = try context.part("consumer")
         try await StreamPath(view, context).runOperation { $0.storeOffset(offset, of: consumer, in: $1, $2) }
         return Response(status: .noContent)
+    }
+}
+
+extension StreamMessageView {
+    fileprivate init(_ record: StreamRecord, _ options: MessageRequest) {
+        self.init(offset: record.offset, timestamp: record.time.milliseconds)
+        guard let messageView = record.envelope.flatMap({ MessageJSON(envelope: $0, options) }) else {
+            unreadable = record.isCompressed ? "part of a compressed sub-batch" : "not a valid message"
+            return
+        }
+        exchange = messageView.exchange
+        routing_key = messageView.routing_key
+        properties = messageView.properties
+        payload = messageView.payload
+        payload_encoding = messageView.payload_encoding
+        payload_bytes = messageView.payload_bytes
     }
 }
 
