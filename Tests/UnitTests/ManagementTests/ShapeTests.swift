@@ -281,7 +281,8 @@ import Topology
         var journal = EventJournal()
         journal.note(.stoodStill(.zero), at: .zero)
         try expect(
-            JournalView(node: "n", journal, leaderless: 3), #""events":[]"#, #""first_sequence":1"#,
+            JournalView(node: "n", first: journal.first, next: journal.next, leaderless: 3), #""events":[]"#,
+            #""first_sequence":1"#,
             #""leaderless_groups":3"#, #""microseconds":0"#, #""next_sequence":2"#, #""node":"n""#)
     }
 

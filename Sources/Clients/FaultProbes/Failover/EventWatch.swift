@@ -11,29 +11,29 @@ struct EventWatch: Sendable {
     private let vhost: String
     private let leader: (node: Int, name: String)
     /// For each surviving node, the sequence number of its first event during the trial.
-    private var firstEvents: [(node: Int, sequence: Int64)] = []
+    private var firstEvents: [(node: Int, sequence: UInt64)] = []
 
     /// Call before the fault. Returns nil without an observer.
     ///
     /// - Throws: `setupFailed`, `CancellationError`.
     init?(_ options: FailoverOptions, queue: String, leader: Int) async throws {
         guard let observer = options.observer else { return nil }
-        func journal(_ node: Int) async throws -> JSON {
-            try await observer.get(["warren", "events"], query: "after=\(UInt64.max)", from: node)
+        func journal(_ node: Int) async throws -> JournalView {
+            try await observer.get(["warren", "events"], query: "after=\(UInt64.max)", from: node).decoded()
         }
         (self.observer, self.queue, vhost) = (observer, queue, options.addresses[0].virtualHost)
-        self.leader = (leader, try await journal(leader)["node"]?.string ?? "")
+        self.leader = (leader, try await journal(leader).node)
         for node in options.survivors(leader: leader) {
-            firstEvents.append((node, try await journal(node).required("next_sequence")))
+            firstEvents.append((node, try await journal(node).next_sequence))
         }
     }
 
-    private func journals() async throws -> [(answer: JSON, isComplete: Bool)] {
-        var journals: [(JSON, Bool)] = []
+    private func journals() async throws -> [(answer: JournalView, isComplete: Bool)] {
+        var journals: [(JournalView, Bool)] = []
         for (node, sequence) in firstEvents {
-            let answer = try await observer.get(
-                ["warren", "events"], query: "after=\(max(0, sequence - 1))", from: node)
-            journals.append((answer, try answer.required("first_sequence") <= sequence))
+            let query = "after=\(max(1, sequence) - 1)"
+            let answer: JournalView = try await observer.get(["warren", "events"], query: query, from: node).decoded()
+            journals.append((answer, answer.first_sequence <= sequence))
         }
         return journals
     }
@@ -41,15 +41,13 @@ struct EventWatch: Sendable {
     /// Whether a surviving node has reported this event of the queue, or has discarded events that may have.
     func has(_ event: String) async throws -> Bool {
         try await journals().contains { answer, isComplete in
-            !isComplete && event == "committed"
-                || answer["events"]?.array?.contains { $0["event"]?.string == event && $0["queue"]?.string == queue }
-                    == true
+            !isComplete && event == "committed" || answer.events.contains { $0.event == event && $0.queue == queue }
         }
     }
 
     /// Whether all surviving nodes report that every queue has a leader.
     func allHaveLeaders() async throws -> Bool {
-        try await journals().allSatisfy { $0.answer["leaderless_groups"]?.integer == 0 }
+        try await journals().allSatisfy { $0.answer.leaderless_groups == 0 }
     }
 
     /// When all queues had leaders again.
@@ -59,12 +57,12 @@ struct EventWatch: Sendable {
         let journals = try await journals()
         var stages = FailoverStages()
         stages.isIncomplete = journals.contains { !$0.isComplete }
-        for event in journals.flatMap({ $0.answer["events"]?.array ?? [] }) where event["event"] == "all_led" {
-            guard let time = event["microseconds"]?.integer, time >= fault else { continue }
-            stages.allLed = max(stages.allLed ?? .zero, .microseconds(UInt64(time) - fault))
-            stages.queues = max(stages.queues, Int(try event.required("groups")))
+        for event in journals.flatMap(\.answer.events) where event.event == "all_led" {
+            guard let groups = event.groups, event.microseconds >= fault else { continue }
+            stages.allLed = max(stages.allLed ?? .zero, .microseconds(event.microseconds - fault))
+            stages.queues = max(stages.queues, groups)
         }
-        if journals.contains(where: { $0.answer["leaderless_groups"]?.integer != 0 }) { stages.allLed = nil }
+        if journals.contains(where: { $0.answer.leaderless_groups != 0 }) { stages.allLed = nil }
         return stages
     }
 

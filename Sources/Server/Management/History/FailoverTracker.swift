@@ -1,4 +1,5 @@
 package import History
+import ManagementFormat
 import PeerLink
 package import Primitives
 package import Replication

@@ -50,3 +50,4 @@ extension RetainedRemoval: ResponseEncodable {}
 extension StreamOffsets: ResponseEncodable {}
 extension StreamPage: ResponseEncodable {}
 extension StreamTruncation: ResponseEncodable {}
+extension JournalView: ResponseEncodable {}
