@@ -2,9 +2,10 @@ import AMQP
 import Gateway
 import GatewayHost
 import Hummingbird
+import ManagementFormat
 import NodeRuntime
-package import NodeTypes
-package import Primitives
+import NodeTypes
+import Primitives
 import Replication
 import Topology
 
@@ -20,8 +21,8 @@ struct Traces {
                 TracesRequest(trace: name, principal: try await view.listed(context.principal)))
             let respondingNodes = Set(nodes.map(\.node))
             return TracesView(
-                traces: TraceView.list(nodes.flatMap(\.steps)),
-                silent_nodes: try await view.read { broker in
+                nodes.flatMap(\.steps).sorted { ($0.microseconds, $0.stepOrder) < ($1.microseconds, $1.stepOrder) },
+                silentNodes: try await view.read { broker in
                     broker.topology.nodes.map { Nodes.name(of: $0.id, in: broker.topology) }
                 }.filter { !respondingNodes.contains($0) })
         }
@@ -71,48 +72,9 @@ struct TracesRequest: NodeRequest {
     }
 }
 
-struct TracesView: ResponseEncodable, Sendable {
-    /// The traces, newest first.
-    var traces: [TraceView]
-    /// The nodes that did not answer. Their steps are missing from the traces.
-    var silent_nodes: [String]
-}
-
-package struct TraceView: Codable, Hashable, Sendable {
-    package var name: String
-    /// The message's steps in time order.
-    package var steps: [TraceStepView]
-
-    /// Groups steps by traced message, newest message first.
-    package static func list(_ steps: [TraceStepView]) -> [TraceView] {
-        Dictionary(grouping: steps, by: \.trace).map { name, steps in
-            TraceView(
-                name: name, steps: steps.sorted { ($0.microseconds, $0.stepOrder) < ($1.microseconds, $1.stepOrder) })
-        }.sorted { ($0.steps.first?.microseconds ?? 0, $0.name) > ($1.steps.first?.microseconds ?? 0, $1.name) }
-    }
-}
-
-/// A step of a traced message in JSON. Fields that do not apply to the step are omitted.
-package struct TraceStepView: Codable, Hashable, Sendable {
-    package var trace: String
-    /// The time of the step in microseconds since 1970, by the clock of `node`.
-    package var microseconds: UInt64
-    package var node: String
-    package var step: String
-    package var vhost: String
-    package var queue: String?
-    /// The message's index in the queue's Raft log.
-    package var index: UInt64?
-    /// The member that has written the message to disk.
-    package var member: String?
-    package var connection: String?
-
-    package init(_ record: TraceRecord, at microseconds: UInt64, node: String, name: (NodeID) -> String) {
-        trace = record.trace
-        self.microseconds = microseconds
-        self.node = node
-        step = record.step.rawValue
-        vhost = record.vhost
+extension TraceStepView {
+    fileprivate init(_ record: TraceRecord, at microseconds: UInt64, node: String, name: (NodeID) -> String) {
+        self.init(trace: record.trace, at: microseconds, node: node, step: record.step.rawValue, vhost: record.vhost)
         queue = record.queue.isEmpty ? nil : record.queue
         index = record.index?.rawValue
         member = record.member.map(name)

@@ -25,8 +25,6 @@ struct TraceCommand: NodeCommand {
     @OptionGroup var connection: NodeOptions
     @OptionGroup var format: FormatOption
 
-    private static let columns = ["trace", "time", "step", "node", "queue", "index", "member", "connection"]
-
     var effect: CommandEffect { every == nil ? .reading : .change }
 
     func validate() throws {
@@ -40,36 +38,34 @@ struct TraceCommand: NodeCommand {
         }
         let query = name.flatMap { $0.addingPercentEncoding(withAllowedCharacters: .alphanumerics) }
         let answer = try await client.get(["warren", "traces"], query: query.map { "name=" + $0 } ?? "")
-        for node in answer["silent_nodes"]?.array ?? [] {
-            printError("\(node.text) did not respond, so its steps are missing")
-        }
-        let traces = answer["traces"]?.array ?? []
-        guard !format.isJSON else {
-            print(JSON.array(traces))
-            return !traces.isEmpty
-        }
-        guard !traces.isEmpty else {
+        let view: TracesView = try answer.decoded()
+        for node in view.silent_nodes { printError("\(node) did not respond, so its steps are missing") }
+        if format.isJSON {
+            print(answer["traces"] ?? [])
+        } else if view.traces.isEmpty {
             printError(name.map { "no node has a trace of message \($0)" } ?? "no node has a trace of any message")
-            return false
+        } else {
+            print(TraceCommand.table(of: view.traces))
         }
-        print(ObjectListing.table(traces.flatMap(TraceCommand.rows), TraceCommand.columns))
-        return true
+        return !view.traces.isEmpty
     }
 
-    /// Returns one table row per step of a trace. The first time is absolute, and the others are relative to it.
-    private static func rows(of trace: JSON) -> [JSON] {
-        let steps = trace["steps"]?.array ?? []
-        let start = steps.first?["microseconds"]?.integer
-        return steps.enumerated().map { index, step in
-            guard case .object(var members) = step, let start, let microseconds = step["microseconds"]?.integer else {
-                return step
-            }
-            let date = Date(timeIntervalSince1970: Double(microseconds) / 1_000_000)
-            members["time"] = .string(
-                index == 0
+    /// One row per step. The first time of a trace is absolute, and the others are relative to it.
+    private static func table(of traces: [TracesView.Trace]) -> String {
+        var table = TextTable(["trace", "time", "step", "node", "queue", "index", "member", "connection"])
+        for steps in traces.map(\.steps) {
+            for (number, step) in steps.enumerated() {
+                let date = Date(timeIntervalSince1970: Double(step.microseconds) / 1_000_000)
+                let time =
+                    number == 0
                     ? date.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))
-                    : String(format: "+%.3f ms", Double(microseconds - start) / 1_000))
-            return .object(members)
+                    : String(format: "+%.3f ms", (Double(step.microseconds) - Double(steps[0].microseconds)) / 1_000)
+                table.append([
+                    step.trace, time, step.step, step.node, step.queue ?? "", step.index.cell, step.member ?? "",
+                    step.connection ?? "",
+                ])
+            }
         }
+        return table.text
     }
 }

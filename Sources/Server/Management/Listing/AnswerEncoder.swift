@@ -51,3 +51,4 @@ extension StreamOffsets: ResponseEncodable {}
 extension StreamPage: ResponseEncodable {}
 extension StreamTruncation: ResponseEncodable {}
 extension JournalView: ResponseEncodable {}
+extension TracesView: ResponseEncodable {}
