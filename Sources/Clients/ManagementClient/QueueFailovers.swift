@@ -11,8 +11,7 @@ package struct QueueFailovers: Sendable {
     private static let timeWidth = 9
 
     package init(_ answer: JSON) throws(ManagementFailure) {
-        guard let timelines = try? JSONDecoder().decode([FailoverTimeline].self, from: Data(answer.description.utf8))
-        else { throw .malformed("failovers") }
+        let timelines: [FailoverTimeline] = try answer.decoded()
         all = zip(timelines, answer.array ?? []).map { (Self.withShortNames($0), $1) }
     }
 

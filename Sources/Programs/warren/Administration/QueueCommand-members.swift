@@ -86,13 +86,14 @@ extension QueueCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let answer = try await client.post(
+            let result: RebalanceResult = try await client.post(
                 ["queues", "quorum", "replicas", "on", node.node, "grow"],
                 [
                     "strategy": .string(strategy), "queue_pattern": .string(queuePattern),
                     "vhost_pattern": .string(vhostPattern),
-                ])
-            print("adding a replica on \(node.node) for \(plural(answer["queues"]?.integer, "queue"))")
+                ]
+            ).decoded()
+            print("adding a replica on \(node.node) for \(plural(result.queues, "queue"))")
             return await wait.run(client)
         }
     }
@@ -129,10 +130,11 @@ extension QueueCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let answer = try await client.post(
-                ["rebalance", "queues"], ["without": .array(without.map { .string($0) })], query: removal.query)
-            print("moving \(plural(answer["queues"]?.integer, "queue"))")
-            if let underReplicatedCount = answer["short"]?.integer, underReplicatedCount > 0 {
+            let body: JSON = ["without": .array(without.map { .string($0) })]
+            let answer = try await client.post(["rebalance", "queues"], body, query: removal.query)
+            let result: RebalanceResult = try answer.decoded()
+            print("moving \(plural(result.queues, "queue"))")
+            if let underReplicatedCount = result.short, underReplicatedCount > 0 {
                 let queues = underReplicatedCount == 1 ? "1 queue has" : "\(underReplicatedCount) queues have"
                 printError("\(queues) fewer replicas than configured, because there are too few nodes")
             }

@@ -8,7 +8,7 @@ struct FailoverArchive {
     private static let requestDelays: [Interval] = [.milliseconds(300), .seconds(1), .seconds(3)]
 
     /// Oldest first.
-    private(set) var timelines: [JSON] = []
+    private(set) var failovers: [(timeline: FailoverTimeline, json: JSON)] = []
     private var reportedLeaders: [[JSON?]] = []
     private var remainingDelays: ArraySlice<Interval> = []
     private var nextRequest = Instant.zero
@@ -25,21 +25,19 @@ struct FailoverArchive {
     }
 
     /// Of two versions of a timeline, the one with more events is kept.
-    mutating func add(_ timeline: JSON) {
-        func startTime(_ timeline: JSON) -> Double { timeline["began_microseconds"]?.double ?? 0 }
-        func endTime(_ timeline: JSON) -> Double { startTime(timeline) + (timeline["total_microseconds"]?.double ?? 0) }
-        func eventCount(_ timeline: JSON) -> Int {
-            (timeline["lanes"]?.array ?? []).flatMap { $0["events"]?.array ?? [] }.count
-        }
+    mutating func add(_ json: JSON) {
+        guard let new = try? json.decode(FailoverTimeline.self) else { return }
+        func end(_ timeline: FailoverTimeline) -> Int { timeline.began_microseconds &+ timeline.total_microseconds }
+        func eventCount(_ timeline: FailoverTimeline) -> Int { timeline.lanes.flatMap(\.events).count }
         // Terms repeat if the queue is deleted and declared again, so the times have to agree within a second too.
-        let existingIndex = timelines.firstIndex {
-            $0["term"] == timeline["term"]
-                && max(startTime($0), startTime(timeline)) < min(endTime($0), endTime(timeline)) + 1e6
+        let index = failovers.firstIndex { old, _ in
+            old.term == new.term
+                && max(old.began_microseconds, new.began_microseconds) < min(end(old), end(new)) &+ 1_000_000
         }
-        if let existingIndex {
-            if eventCount(timeline) > eventCount(timelines[existingIndex]) { timelines[existingIndex] = timeline }
+        if let index {
+            if eventCount(new) > eventCount(failovers[index].timeline) { failovers[index] = (new, json) }
         } else {
-            timelines = (timelines + [timeline]).sorted { endTime($0) < endTime($1) }.suffix(FailoverArchive.limit)
+            failovers = (failovers + [(new, json)]).sorted { end($0.timeline) < end($1.timeline) }.suffix(Self.limit)
         }
     }
 }

@@ -86,7 +86,7 @@ actor RaftReadings {
             isReadingFailovers = true
             Task { await readFailovers(from: leader.node) }
         }
-        return (.object(raft), archive.timelines)
+        return (.object(raft), archive.failovers.map(\.json))
     }
 
     private func readFailovers(from node: ClusterNode) async {
