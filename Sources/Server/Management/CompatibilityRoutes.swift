@@ -24,7 +24,7 @@ struct CompatibilityRoutes {
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        group.get("version") { _, _ in JSONAnswer(value: .string(Overview.rabbitMQVersion)) }
+        group.get("version") { _, _ in JSON.string(Overview.rabbitMQVersion) }
         group.get("cluster-name") { _, _ in try await view.read { Name(name: $0.clusterName) } }
         group.put("cluster-name") { request, context in
             try Parameters.checkPermission(to: Topology.clusterNameParameter, context.principal)

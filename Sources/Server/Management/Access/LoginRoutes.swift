@@ -39,7 +39,7 @@ struct LoginRoutes {
     func addRoutes(to router: Router<ManagementContext>) {
         router.get("api/warren/login") { _, _ in
             let resources: [JSON] = logins.providers.map { ["id": .string($0.id), "label": .string($0.label)] }
-            return JSONAnswer(value: ["password": .bool(logins.showsPasswordForm), "resources": .array(resources)])
+            return ["password": .bool(logins.showsPasswordForm), "resources": .array(resources)] as JSON
         }
         router.post("api/warren/login/start") { request, context in
             try await answer(request, context) { login, body in

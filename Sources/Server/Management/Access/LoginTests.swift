@@ -49,7 +49,7 @@ struct LoginTests {
                 report["decisions"] = .array(decisions)
                 report["failure"] = principal.authorization?.lastFailure.map { .string($0.description) }
             }
-            return JSONAnswer(value: .object(report))
+            return JSON.object(report)
         }
     }
 

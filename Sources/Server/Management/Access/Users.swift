@@ -45,7 +45,7 @@ struct Users {
         group.get("auth/hash_password/:password") { _, context in
             try context.principal.checkAdministrator()
             let hash = PasswordHash(password: try context.part("password"), salt: .random(in: .min ... .max))
-            return JSONAnswer(value: ["ok": .string(hash.base64)])
+            return ["ok": .string(hash.base64)] as JSON
         }
         group.get("users/:user") { _, context in
             let name = try context.part("user")

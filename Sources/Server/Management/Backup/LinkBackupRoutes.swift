@@ -24,7 +24,7 @@ struct LinkBackupRoutes {
         }
     }
 
-    private static func list(_ topology: Topology) -> JSONAnswer {
+    private static func list(_ topology: Topology) -> JSON {
         let links = SavedLinkState.all(in: topology).map { state -> JSON in
             var members: [String: JSON] = ["state": JSON(state.value ?? TopologyValue.void)]
             members["stream"] = state.localStream.map { JSON.string("\($0)") }
@@ -37,10 +37,10 @@ struct LinkBackupRoutes {
             return .object(members)
         }
         let streams = topology.groups.map { JSON.string("\($0.streamIdentity)") }
-        return JSONAnswer(value: ["links": .array(links), "streams": .array(streams)])
+        return ["links": .array(links), "streams": .array(streams)]
     }
 
-    private func restore(_ link: JSON) async throws -> JSONAnswer {
+    private func restore(_ link: JSON) async throws -> JSON {
         let owner: SavedLinkState.Owner
         if let key = link["key"]?.string {
             owner = .exchangeLink(key: key)
@@ -56,12 +56,12 @@ struct LinkBackupRoutes {
         let isComplete = link["complete"]?.bool ?? false
         switch state.restoration(in: topology, isComplete: isComplete, pass: .random(in: 0...UInt64.max)) {
         case .nothing: break
-        case .warn(let text): return JSONAnswer(value: ["warning": .string(text)])
+        case .warn(let text): return ["warning": .string(text)]
         case .store(let command):
             let outcome = try await view.propose { _ in command }
             guard outcome != .stale else { throw HTTPError(.serviceUnavailable, message: "the link has just changed") }
             try outcome.check()
         }
-        return JSONAnswer(value: [:])
+        return [:]
     }
 }

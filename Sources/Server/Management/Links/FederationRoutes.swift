@@ -65,18 +65,18 @@ struct FederationRoutes {
         LinkPlan.all(in: topology).filter { $0.id.kind != .shovel && vhost?.hasSameBytes(as: $0.id.vhost) ?? true }
     }
 
-    private func links(_ context: ManagementContext, areDown: Bool = false) async throws -> JSONAnswer {
+    private func links(_ context: ManagementContext, areDown: Bool = false) async throws -> JSON {
         try context.principal.checkMonitor()
         let (topology, vhost) = try await scope(context)
         let plans = FederationRoutes.plans(vhost: vhost, topology)
-        guard !plans.isEmpty else { return JSONAnswer(value: []) }
+        guard !plans.isEmpty else { return [] }
         let reports = try await LinkReports(view, vhost: vhost, ofShovels: false)
         let links = plans.compactMap { plan -> JSON? in
             let report = reports.report(on: plan.id, isPaused: plan.isPaused)
             guard !areDown || [.failed, .paused].contains(report.status.state) else { return nil }
             return FederationRoutes.describe(plan, report)
         }
-        return JSONAnswer(value: .array(links))
+        return .array(links)
     }
 
     private static func describe(_ plan: LinkPlan, _ report: LinkReport) -> JSON {

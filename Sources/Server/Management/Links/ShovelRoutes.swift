@@ -46,17 +46,17 @@ struct ShovelRoutes {
         return storedLink
     }
 
-    private func list(vhost: String?, _ principal: Principal) async throws -> JSONAnswer {
+    private func list(vhost: String?, _ principal: Principal) async throws -> JSON {
         try principal.checkMonitor()
         let topology = try await view.read { $0.topology }
         if let vhost { _ = try VirtualHosts.find(vhost, principal, topology) }
         let shovels = (StoredLink.staticShovels(in: topology) + StoredLink.all(in: topology)).filter {
             $0.id.component == .shovel && vhost?.hasSameBytes(as: $0.id.vhost) ?? true
         }
-        guard !shovels.isEmpty else { return JSONAnswer(value: []) }
+        guard !shovels.isEmpty else { return [] }
         let reports = try await LinkReports(view, vhost: vhost, ofShovels: true)
         let waits = try await lostOffsetWaits(of: shovels, in: topology)
-        return JSONAnswer(value: .array(shovels.map { ShovelRoutes.describe($0, reports, wait: waits[$0.id]) }))
+        return .array(shovels.map { ShovelRoutes.describe($0, reports, wait: waits[$0.id]) })
     }
 
     /// Finds the shovels that are stuck at lost offsets of a local stream. Their links see only an idle source.

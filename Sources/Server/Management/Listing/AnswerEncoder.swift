@@ -19,12 +19,6 @@ protocol PreFilteredAnswer {
     var unqueried: (any Encodable)? { get }
 }
 
-struct JSONAnswer: ResponseEncodable {
-    let value: JSON
-
-    func encode(to encoder: any Encoder) throws { try value.encode(to: encoder) }
-}
-
 extension Response {
     /// A response that ignores column selection, sorting and paging.
     init(json: JSON) { self.init(jsonText: ResponseBody(byteBuffer: ByteBuffer(bytes: json.utf8))) }
@@ -35,20 +29,21 @@ extension Response {
 }
 
 // `ManagementFormat` does not depend on Hummingbird.
-extension HealthView: ResponseEncodable {}
-extension PendingMoves: ResponseEncodable {}
-extension QueueLeaders: ResponseEncodable {}
-extension StopReport: ResponseEncodable {}
-extension RebalanceResult: ResponseEncodable {}
 extension DefinitionsReport: ResponseEncodable {}
-extension MQTTRestoreResult: ResponseEncodable {}
-extension RoutesView: ResponseEncodable {}
+extension HealthView: ResponseEncodable {}
+extension JSON: ResponseEncodable {}
+extension JournalView: ResponseEncodable {}
 extension MQTTPage: ResponseEncodable {}
+extension MQTTRestoreResult: ResponseEncodable {}
 extension MQTTSessionView: ResponseEncodable {}
 extension MQTTStoreView: ResponseEncodable {}
+extension PendingMoves: ResponseEncodable {}
+extension QueueLeaders: ResponseEncodable {}
+extension RebalanceResult: ResponseEncodable {}
 extension RetainedRemoval: ResponseEncodable {}
+extension RoutesView: ResponseEncodable {}
+extension StopReport: ResponseEncodable {}
 extension StreamOffsets: ResponseEncodable {}
 extension StreamPage: ResponseEncodable {}
 extension StreamTruncation: ResponseEncodable {}
-extension JournalView: ResponseEncodable {}
 extension TracesView: ResponseEncodable {}

@@ -11,7 +11,7 @@ struct NodeSettings {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/configuration") { _, context in
             try context.principal.checkAdministrator()
-            return JSONAnswer(value: .array(try await view.askAllNodes(SettingsRequest())))
+            return JSON.array(try await view.askAllNodes(SettingsRequest()))
         }
     }
 }

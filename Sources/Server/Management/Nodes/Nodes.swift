@@ -23,10 +23,8 @@ struct Nodes {
         group.get("nodes/:name") { request, context in
             try await view.sampled(.node, for: request) { _ in try await node(context) }
         }
-        group.get("nodes/:name/memory") { _, context in JSONAnswer(value: try await memory(context).json) }
-        group.get("nodes/:name/memory/relative") { _, context in
-            JSONAnswer(value: try await memory(context).relativeJSON)
-        }
+        group.get("nodes/:name/memory") { _, context in try await memory(context).json }
+        group.get("nodes/:name/memory/relative") { _, context in try await memory(context).relativeJSON }
     }
 
     private func memory(_ context: ManagementContext) async throws -> NodeMemory {
