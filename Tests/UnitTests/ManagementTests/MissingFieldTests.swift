@@ -37,6 +37,29 @@ import Testing
         #expect(failure?.description == "unexpected answer: the number 'first_offset' is missing")
     }
 
+    @Test func anUnreadableElementOfATypedAnswerIsNotSkipped() {
+        let page: JSON = ["items": [["topic": "t"]], "matching": .integer(1)]
+        let failure = #expect(throws: ManagementFailure.self) {
+            try page.decoded(as: MQTTPage<RetainedMessageView>.self)
+        }
+        #expect(failure?.description == "unexpected answer: the number 'qos' is missing")
+    }
+
+    /// Release 0.5.0 sends neither `drained` nor `others_stopping`.
+    @Test func aStopReportOfThePreviousReleaseIsRead() throws {
+        let groups: JSON = ["metadata": true, "queue_count": .integer(2), "queues": []]
+        let answer: JSON = ["obstacles": ["catching_up": groups], "unreachable": []]
+        let report: StopReport = try answer.decoded()
+        #expect(report.drained.isEmpty && !report.others_stopping)
+        #expect(report.lines == ["the cluster's metadata, 2 queues: other members cannot take over yet"])
+    }
+
+    @Test func aStoredOffsetMayBeAnyNumber() throws {
+        let sent = StreamOffsets(first: 0, next: 1, stored: [.init(name: "c", offset: .max, lag: 0)])
+        let answer = try #require(JSON(text: JSON(of: sent).description))
+        #expect(try answer.decoded(as: StreamOffsets.self).offsets.map(\.name) == ["c"])
+    }
+
     @Test func aMissingNumberWithinTextIsAQuestionMark() {
         let nodes: [JSON] = [["name": "a", "running": true, "rejoining": ["queues": .integer(22)]]]
         var view = TopView()
