@@ -14,12 +14,11 @@ extension StopReport {
 
     private func affected(by obstacle: StopBlockingReason) -> String {
         guard let affected = obstacles[obstacle.rawValue] else { return "" }
-        let queueNames = affected.queues
-        let unnamedCount = max(affected.queue_count, 0) - queueNames.count
-        var parts = (affected.metadata ? ["the cluster's metadata"] : []) + queueNames
+        let unnamedCount = max(affected.queue_count, 0) - affected.queues.count
+        var parts = (affected.metadata ? ["the cluster's metadata"] : []) + affected.queues
         if unnamedCount > 0 {
-            parts.append(
-                "\(unnamedCount) \(queueNames.isEmpty ? "" : "more ")\(unnamedCount == 1 ? "queue" : "queues")")
+            let more = affected.queues.isEmpty ? "" : "more "
+            parts.append("\(unnamedCount) \(more)\(unnamedCount == 1 ? "queue" : "queues")")
         }
         return parts.joined(separator: ", ")
     }

@@ -87,11 +87,8 @@ struct BackupPass {
         for queue in groups.joined() where !written.contains(queue) {
             let images = try await write([queue], to: &file)
             if noteSources(images) { isInDoubt = true }
-            if let routesOfCatalog, isDeleted([queue], images, since: routesOfCatalog),
-                catalog.hasUnconsumedMessages(queue)
-            {
-                noteDeletion(of: queue)
-            }
+            guard let routesOfCatalog, isDeleted([queue], images, since: routesOfCatalog) else { continue }
+            if catalog.hasUnconsumedMessages(queue) { noteDeletion(of: queue) }
         }
     }
 

@@ -62,9 +62,8 @@ package struct ClusterBackup: Sendable {
         let links = try await LinkBackup(client: client).read()
         let pass = try await BackupPass.write(to: &file, client: client)
         var summary = pass.summary
-        // A release without MQTT does not have the route.
         let defined = Set(pass.catalog.vhosts)
-        let stores = try await client.retrying { try await client.getIfPresent(["warren", "mqtt"]) ?? [] }
+        let stores = try await client.retrying { try await client.get(["warren", "mqtt"]) }
         for vhost in try stores.decoded(as: [MQTTStoreView].self).map(\.vhost) where defined.contains(vhost) {
             let total = try await write(mqttStoreOf: vhost, to: &file, after: summary.mqtt ?? MQTTContents())
             summary.mqtt = total ?? summary.mqtt
