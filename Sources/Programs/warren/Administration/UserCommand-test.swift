@@ -43,46 +43,38 @@ extension UserCommand {
                 body[key] = value.map { .string($0) }
             }
             if http { body["protocol"] = "http" }
-            let report = try await client.post(["warren", "login-test"], .object(body), isOnce: true)
-            print(format.isJSON ? report.description : Test.lines(of: report).joined(separator: "\n"))
-            return report["accepted"] == true
+            let answer = try await client.post(["warren", "login-test"], .object(body), isOnce: true)
+            let report: LoginReport = try answer.decoded()
+            print(format.isJSON ? answer.description : Test.lines(of: report).map(Test.safe).joined(separator: "\n"))
+            return report.accepted
         }
 
-        private static func lines(of report: JSON) -> [String] {
-            func text(_ value: JSON?) -> String {
-                // Names come from tokens and directories, and must not control the terminal.
-                String(
-                    (value?.string ?? "").map {
-                        $0.unicodeScalars.contains { $0.properties.generalCategory == .control } ? "?" : $0
-                    })
+        /// Names come from tokens and directories, and must not control the terminal.
+        private static func safe(_ line: String) -> String {
+            String(line.map { $0.unicodeScalars.contains { $0.properties.generalCategory == .control } ? "?" : $0 })
+        }
+
+        private static func lines(of report: LoginReport) -> [String] {
+            func list(_ items: [String]) -> String { items.isEmpty ? "none" : items.joined(separator: ", ") }
+            var lines = report.backends.map {
+                "Backend \($0.name): \($0.answer)" + ($0.reason.map { " (\($0))" } ?? "")
             }
-            func list(_ value: JSON?) -> String {
-                let items = (value?.array ?? []).map { text($0) }
-                return items.isEmpty ? "none" : items.joined(separator: ", ")
-            }
-            var lines: [String] = (report["backends"]?.array ?? []).map { backend in
-                let reason = backend["reason"].map { " (\(text($0)))" } ?? ""
-                return "Backend \(text(backend["name"])): \(text(backend["answer"]))\(reason)"
-            }
-            guard let user = report["user"] else { return lines + ["Login refused: \(text(report["reason"]))"] }
-            let expiry = user["expires_at"]?.integer.map {
+            guard let user = report.user else { return lines + ["Login refused: \(report.reason ?? "")"] }
+            let expiry = user.expires_at.integer.map {
                 ISO8601DateFormatter().string(from: Date(timeIntervalSince1970: Double($0) / 1000))
             }
             lines += [
-                "Login accepted", "User: \(text(user["name"]))", "Tags: \(list(user["tags"]))",
-                "Expires: \(expiry ?? "never")", "Virtual hosts: \(list(user["vhosts"]))",
+                "Login accepted", "User: \(user.name)", "Tags: \(list(user.tags))", "Expires: \(expiry ?? "never")",
+                "Virtual hosts: \(list(user.vhosts))",
             ]
-            let permissions = (user["permissions"]?.array ?? []).map { "  " + text($0) }
+            let permissions = user.permissions.map { "  " + $0 }
             lines += permissions.isEmpty ? ["Permissions: none"] : ["Permissions:"] + permissions
-            for decision in report["decisions"]?.array ?? [] {
-                let answers = ["configure", "write", "read"].map {
-                    "\($0) \(decision[$0] == true ? "allowed" : "denied")"
-                }
-                lines.append(
-                    "Access to \(text(decision["kind"])) '\(text(decision["name"]))' in vhost "
-                        + "'\(text(decision["vhost"]))': \(answers.joined(separator: ", "))")
+            for decision in report.decisions ?? [] {
+                let answers = [("configure", decision.configure), ("write", decision.write), ("read", decision.read)]
+                    .map { "\($0) \($1 ? "allowed" : "denied")" }.joined(separator: ", ")
+                lines.append("Access to \(decision.kind) '\(decision.name)' in vhost '\(decision.vhost)': \(answers)")
             }
-            if let failure = report["failure"] { lines.append("The backend failed to decide: \(text(failure))") }
+            if let failure = report.failure { lines.append("The backend failed to decide: \(failure)") }
             return lines
         }
     }

@@ -11,7 +11,7 @@ struct LoginTests {
     let view: NodeView
 
     private struct LoginAttempt: Sendable {
-        var backends: [JSON]
+        var backends: [LoginReport.Backend]
         var result: Result<Principal, LoginRefusal>
     }
 
@@ -31,25 +31,23 @@ struct LoginTests {
                 LoginRequest(
                     .password(user: try text("username") ?? "", Array(try body.text(of: "password").utf8)),
                     from: LoginClient(clientProtocol, address: context.host, origin: context.origin(of: request))))
-            var report: [String: JSON] = ["backends": .array(attempt.backends)]
+            var report = LoginReport(backends: attempt.backends)
             switch attempt.result {
-            case .failure(let refusal):
-                report["accepted"] = false
-                report["reason"] = .string(refusal.description)
+            case .failure(let refusal): report.reason = refusal.description
             case .success(let principal):
-                report["accepted"] = true
-                report["user"] = try await describe(principal)
+                report.accepted = true
+                report.user = try await describe(principal)
                 var resources: [(PermissionRequest.ResourceKind, String)] = []
                 if let queue { resources.append((.queue, queue)) }
                 if let exchange { resources.append((.exchange, exchange)) }
-                var decisions: [JSON] = []
+                var decisions: [LoginReport.Decision] = []
                 for (kind, name) in resources {
                     decisions.append(try await awaitAuthorization(kind, name, in: vhost, principal))
                 }
-                report["decisions"] = .array(decisions)
-                report["failure"] = principal.authorization?.lastFailure.map { .string($0.description) }
+                report.decisions = decisions
+                report.failure = principal.authorization?.lastFailure?.description
             }
-            return JSON.object(report)
+            return report
         }
     }
 
@@ -57,15 +55,13 @@ struct LoginTests {
         // Each backend of a chain may use its whole time limit.
         try await view.ask(within: .seconds(60)) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
-            var backends: [JSON] = []
+            var backends: [LoginReport.Backend] = []
             let observer: GatewayLoop.LoginObserver = { name, result in
                 guard case .failure(let refusal) = result else {
-                    return backends.append(["name": .string(name), "answer": "accepted"])
+                    return backends.append(.init(name: name, answer: "accepted"))
                 }
-                backends.append([
-                    "name": .string(name), "answer": refusal.isUnavailable ? "unavailable" : "refused",
-                    "reason": .string(refusal.description),
-                ])
+                let answer = refusal.isUnavailable ? "unavailable" : "refused"
+                backends.append(.init(name: name, answer: answer, reason: refusal.description))
             }
             loop.authenticate(request, observer: observer) {
                 done(.success(LoginAttempt(backends: backends, result: $0)))
@@ -73,7 +69,7 @@ struct LoginTests {
         }
     }
 
-    private func describe(_ principal: Principal) async throws -> JSON {
+    private func describe(_ principal: Principal) async throws -> LoginReport.User {
         try await view.authorizeVirtualHosts(for: principal)
         let topology = try await view.read { $0.topology }
         let vhosts = topology.virtualHosts.map(\.name).filter { principal.mayEnter($0, topology) }
@@ -84,31 +80,23 @@ struct LoginTests {
             "vhost '\($0.vhost)', topics of exchange '\($0.exchange)': write '\($0.write)', read '\($0.read)'"
         }
         lines += principal.authorization?.policy.summary ?? []
-        func list(_ texts: [String]) -> JSON { .array(texts.map { .string($0) }) }
-        return [
-            "name": .string(principal.name), "tags": list(principal.tags),
-            "is_internal_user": .bool(principal.grants == .stored),
-            "expires_at": principal.expiry.map { .integer(Int64(clamping: $0.milliseconds)) } ?? .null,
-            "vhosts": list(vhosts), "permissions": list(lines),
-        ]
+        return LoginReport.User(
+            name: principal.name, tags: principal.tags, vhosts: vhosts, permissions: lines,
+            isInternal: principal.grants == .stored, expiry: principal.expiry?.milliseconds)
     }
 
     private func awaitAuthorization(
         _ kind: PermissionRequest.ResourceKind, _ name: String, in vhost: String, _ principal: Principal
-    ) async throws -> JSON {
-        let decisions: @Sendable (Access, Topology) -> JSON = { access, topology in
-            var members: [String: JSON] = [
-                "vhost": .string(vhost), "kind": .string(kind.rawValue), "name": .string(name),
-            ]
+    ) async throws -> LoginReport.Decision {
+        let decisions: @Sendable (Access, Topology) -> LoginReport.Decision = { access, topology in
             let mayEnter = topology.virtualHost(vhost) != nil && principal.mayEnter(vhost, topology)
-            for permission in PermissionKind.allCases {
-                members[permission.rawValue] = .bool(
-                    mayEnter
-                        && (kind == .queue
-                            ? access.allows(permission, queue: name) : access.allows(permission, exchange: name))
-                )
+            func allows(_ action: PermissionKind) -> Bool {
+                mayEnter
+                    && (kind == .queue ? access.allows(action, queue: name) : access.allows(action, exchange: name))
             }
-            return .object(members)
+            return LoginReport.Decision(
+                kind: kind.rawValue, name: name, vhost: vhost, configure: allows(.configure), write: allows(.write),
+                read: allows(.read))
         }
         try await view.awaitAuthorization(for: principal, in: vhost) { _ = decisions($0, $1) }
         return try await view.read { broker in

@@ -33,6 +33,7 @@ extension DefinitionsReport: ResponseEncodable {}
 extension HealthView: ResponseEncodable {}
 extension JSON: ResponseEncodable {}
 extension JournalView: ResponseEncodable {}
+extension LoginReport: ResponseEncodable {}
 extension MQTTPage: ResponseEncodable {}
 extension MQTTRestoreResult: ResponseEncodable {}
 extension MQTTSessionView: ResponseEncodable {}
