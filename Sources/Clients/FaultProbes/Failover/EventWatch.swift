@@ -70,12 +70,12 @@ struct EventWatch: Sendable {
     ///
     /// - Returns: false if the nodes do not report commit indexes, or after `seconds`.
     func awaitCatchUp(of queues: [String], seconds: Double) async throws -> Bool {
-        func commitIndex(of queue: String, at node: Int) async -> Int64? {
+        func commitIndex(of queue: String, at node: Int) async -> UInt64? {
             let answer = try? await observer.get(["warren", "raft", vhost, queue], query: "local=true", from: node)
-            return answer?["nodes"]?.array?.first?["replica"]?["commit_index"]?.integer
+            return try? answer?.decoded(as: RaftState.self).nodes.first?.replica?.commit_index
         }
         for queue in queues {
-            var (target, index): (Int64?, Int64?) = (nil, nil)
+            var (target, index): (UInt64?, UInt64?) = (nil, nil)
             for (node, _) in firstEvents where target == nil { target = await commitIndex(of: queue, at: node) }
             guard let target else { return false }
             try await poll(seconds: seconds) {

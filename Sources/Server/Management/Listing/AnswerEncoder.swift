@@ -40,6 +40,7 @@ extension MQTTSessionView: ResponseEncodable {}
 extension MQTTStoreView: ResponseEncodable {}
 extension PendingMoves: ResponseEncodable {}
 extension QueueLeaders: ResponseEncodable {}
+extension RaftState: ResponseEncodable {}
 extension RebalanceResult: ResponseEncodable {}
 extension RetainedRemoval: ResponseEncodable {}
 extension RoutesView: ResponseEncodable {}

@@ -18,28 +18,8 @@ struct RaftRoutes {
 
     let view: NodeView
 
-    private struct NodeState: Encodable {
-        var node: String
-        var microseconds: Int
-        var incarnation: UInt32
-        /// The messages that this process has confirmed while it led the queue.
-        var confirmed: UInt64?
-        var peers: [RaftStateRequest.Peer]
-        var replica: ReplicaView?
-        var events: [RaftEvent]
-    }
-
-    private struct QueueState: ResponseEncodable {
-        var queue: String
-        var vhost: String
-        var observer: String
-        var members: [String]
-        var failure_timeout_microseconds: UInt64
-        var nodes: [NodeState] = []
-    }
-
     private struct Target {
-        var state: QueueState
+        var state: RaftState
         var group: UInt64
         /// The other members that this node reaches.
         var peers: [NodeID]
@@ -51,7 +31,7 @@ struct RaftRoutes {
             let query = RaftStateRequest(group: target.group, steps: Self.recentSteps, seconds: Self.recentSeconds)
             let peers = request.query["local"] == "true" ? [] : target.peers
             target.state.nodes = try await ask(query, peers, clockProbes: 0).map {
-                NodeState(
+                RaftState.Node(
                     node: $0.history.node, microseconds: $0.microseconds, incarnation: $0.incarnation,
                     confirmed: $0.confirmed,
                     peers: $0.peers, replica: $0.replica, events: $0.history.events.suffix(Self.recentSteps))
@@ -78,10 +58,10 @@ struct RaftRoutes {
             let queue = try Membership.group(name, vhost: vhost, broker)
             let members = queue.replicas.map(\.node).sorted()
             let timeout = broker.replication.configuration.liveness.minimumFailureTimeout
-            let state = QueueState(
+            let state = RaftState(
                 queue: name, vhost: vhost, observer: Nodes.name(of: broker.nodeID, in: broker.topology),
                 members: members.map { Nodes.name(of: $0, in: broker.topology) },
-                failure_timeout_microseconds: timeout.nanoseconds / 1_000)
+                failureTimeout: timeout)
             return Target(
                 state: state, group: queue.group.rawValue,
                 peers: members.filter { $0 != broker.nodeID && broker.isUp($0) })

@@ -1,35 +1,18 @@
 import Gateway
 import GatewayHost
+import ManagementFormat
 import NodeRuntime
 import Primitives
 import QueueHost
 import Replication
 import Topology
 
-struct ReplicaView: Codable {
-    struct Entry: Codable {
-        var index: UInt64
-        var term: UInt64
-    }
-
+extension ReplicaView {
     private static let entryLimit: UInt64 = 16
-
-    var role: String
-    var term: UInt64
-    var voted_for: String?
-    var leader: String?
-    var voter: Bool
-    var last_index: UInt64
-    var durable_index: UInt64
-    var commit_index: UInt64
-    var applied_index: UInt64
-    var snapshot_index: UInt64
-    /// The end of the log, and the two entries around its last change of term, which show where a deposed leader's
-    /// entries conflict. Entries that a snapshot has replaced are omitted.
-    var entries: [Entry]
 
     init?(of group: GroupID, in shard: Shard, name: (NodeID) -> String) {
         guard let state = shard.replicaState(of: group) else { return nil }
+        self.init()
         let last = state.lastIndex.rawValue
         role = state.roleName
         term = state.term.rawValue
@@ -51,18 +34,12 @@ struct ReplicaView: Codable {
 
 /// Asks a node for its replica of a queue, its connections and its recent election steps.
 struct RaftStateRequest: NodeRequest {
-    struct Peer: Codable {
-        var node: String
-        /// Whether the peer's heartbeats arrive and its data connection is open.
-        var up: Bool
-    }
-
     struct Answer: Codable {
         /// The time of the reading, in microseconds since 1970.
         var microseconds: Int
         var incarnation: UInt32
         var confirmed: UInt64?
-        var peers: [Peer]
+        var peers: [RaftState.Peer]
         var replica: ReplicaView?
         var history: ElectionHistory
     }
@@ -96,7 +73,7 @@ struct RaftStateRequest: NodeRequest {
         func name(_ node: NodeID) -> String { Nodes.name(of: node, in: reading.topology) }
         return Answer(
             microseconds: time(.now), incarnation: reading.incarnation.rawValue, confirmed: reading.confirmed,
-            peers: reading.peers.map { Peer(node: name($0), up: reading.reachablePeers.contains($0)) },
+            peers: reading.peers.map { .init(node: name($0), up: reading.reachablePeers.contains($0)) },
             replica: reading.replica,
             history: ElectionHistory(
                 node: name(reading.node), since: reading.started, reading.records, time: time, name: name))

@@ -9,13 +9,13 @@ struct FailoverArchive {
 
     /// Oldest first.
     private(set) var failovers: [(timeline: FailoverTimeline, json: JSON)] = []
-    private var reportedLeaders: [[JSON?]] = []
+    private var reportedLeaders: [[String?]] = []
     private var remainingDelays: ArraySlice<Interval> = []
     private var nextRequest = Instant.zero
 
     /// Returns true once for each request that should be made.
-    mutating func isDue(after readings: [JSON], at now: Instant) -> Bool {
-        let current = readings.map { [$0["node"], $0["replica"]?["term"], $0["replica"]?["leader"]] }
+    mutating func isDue(after readings: [RaftState.Node], at now: Instant) -> Bool {
+        let current = readings.map { [$0.node, $0.replica?.term.description, $0.replica?.leader] }
         if current != reportedLeaders {
             (reportedLeaders, remainingDelays, nextRequest) = (current, FailoverArchive.requestDelays[...], now)
         }

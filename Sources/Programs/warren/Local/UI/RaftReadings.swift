@@ -63,26 +63,26 @@ actor RaftReadings {
             "queue": .string(LocalLoad.queue), "vhost": "/",
             "members": lastMembers ?? .array(condition.nodes.map { .string($0.node.name) }),
         ]
-        var readings: [JSON] = []
-        var leader: (node: ClusterNode, term: Int64)?
+        var readings: [(state: RaftState.Node, json: JSON)] = []
+        var leader: (node: ClusterNode, term: UInt64)?
         for (node, state) in condition.nodes {
             guard state == .running, let answer = answers[node.number],
                 Instant.now() - answer.time < RaftReadings.maxAnswerAge, case .object(let members) = answer.body,
-                let reading = members["nodes"]?.array?.first
+                let json = members["nodes"]?.array?.first, let reading = try? json.decoded(as: RaftState.Node.self)
             else {
                 answers[node.number] = nil
                 continue
             }
-            let term = reading["replica"]?["term"]?.integer ?? 0
-            let isNewestLeader = reading["replica"]?["role"]?.string == "leader" && term > leader?.term ?? 0
+            let term = reading.replica?.term ?? 0
+            let isNewestLeader = reading.replica?.role == "leader" && term > leader?.term ?? 0
             if isNewestLeader { leader = (node, term) }
             if isNewestLeader || readings.isEmpty { raft.merge(members) { $1 } }
-            readings.append(reading)
+            readings.append((reading, json))
         }
         if !readings.isEmpty { lastMembers = raft["members"] }
-        raft["nodes"] = .array(readings)
+        raft["nodes"] = .array(readings.map(\.json))
         // Asking only once there is a leader keeps the request from slowing an election down.
-        if let leader, !isReadingFailovers, archive.isDue(after: readings, at: .now()) {
+        if let leader, !isReadingFailovers, archive.isDue(after: readings.map(\.state), at: .now()) {
             isReadingFailovers = true
             Task { await readFailovers(from: leader.node) }
         }

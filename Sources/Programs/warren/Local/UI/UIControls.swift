@@ -1,6 +1,7 @@
 import FaultProbes
 import Glibc
 import LocalCluster
+import ManagementClient
 import ManagementFormat
 
 /// Performs the UI's actions with the same mechanisms as `warren chaos`, so that either can undo the other's faults.
@@ -65,8 +66,8 @@ struct UIControls {
     private func isolate(_ node: ClusterNode, publishing count: Int) async throws {
         let cut = try await prepareCut(of: node, from: nil)
         guard count > 0 else { return try cut() }
-        let reading = try? await RaftReadings.read(node)
-        guard reading?["nodes"]?.array?.first?["replica"]?["role"]?.string == "leader" else {
+        let reading = try? await RaftReadings.read(node).decoded(as: RaftState.self)
+        guard reading?.nodes.first?.replica?.role == "leader" else {
             throw LocalFailure.failed("\(node.name) does not lead the queue '\(LocalLoad.queue)'")
         }
         try await CheckedLoad.publishUnconfirmed(
