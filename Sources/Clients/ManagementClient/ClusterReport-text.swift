@@ -18,8 +18,8 @@ extension ClusterReport {
         if !page.queues.isEmpty {
             sections.append(QueueListing.table(page.queues, names: view.names, width: Self.width))
         }
-        if let paging = page.paging, case let pages = paging.pages(for: leaders.count), pages > 1 {
-            sections.append("page \(paging.number) of \(pages), of \(leaders.count) queues; --page shows another")
+        if let paging = page.paging, case let pages = paging.pages(for: leaders.queues), pages > 1 {
+            sections.append("page \(paging.number) of \(pages), of \(leaders.queues) queues; --page shows another")
         }
         let label = !isHealthy ? "Unhealthy" : warnings.isEmpty ? "Healthy" : "Warning"
         sections.append("\(toleranceLine)\n\(label): \(verdict).")
@@ -34,7 +34,7 @@ extension ClusterReport {
         var table = TextTable(titles)
         for node in nodes {
             var row: [String] = [
-                view.names[node.name], view.state(of: node).text, "\(leaders.leads[node.name] ?? 0)",
+                view.names[node.name], view.state(of: node).text, "\(leaders.leaders[node.name] ?? 0)",
                 node.client_address, node.management_address, node.peer_address, view.metadataRole(of: node),
                 node.alarms.joined(separator: ", "),
             ]
@@ -49,7 +49,7 @@ extension ClusterReport {
         guard toleratedFailures > 0 else {
             return "Fault tolerance: none. The next node failure can make queues unavailable."
         }
-        let scope = page.queues.count < leaders.count ? "a queue on this page" : "a queue"
+        let scope = page.queues.count < leaders.queues ? "a queue on this page" : "a queue"
         return "Fault tolerance: \(toleratedFailures) \(toleratedFailures == 1 ? "node" : "nodes") "
             + "can fail without making \(scope) unavailable."
     }
@@ -73,15 +73,11 @@ extension ClusterReport {
     }
 
     private var incompleteReplicaNotes: [String] {
-        let notes = incompleteReplicas.map { replica in
-            let ranges = (replica["missing_offsets"]?.array ?? []).map {
-                ($0.array ?? []).map(\.text).joined(separator: " to ")
-            }
-            let name = replica["name"]?.text ?? ""
-            let vhost = replica["vhost"]?.text ?? ""
-            let count = replica["missing_messages"]?.integer
-            return "The replica of '\(name)' in virtual host '\(vhost)' on \(view.names[replica["node"]?.text ?? ""]) "
-                + "lacks \(count.inline) \(count == 1 ? "message" : "messages")"
+        let notes = health.incomplete_replicas.map { replica in
+            let ranges = (replica.missing_offsets ?? []).map { $0.map(\.description).joined(separator: " to ") }
+            let count = replica.missing_messages
+            return "The replica of '\(replica.name)' in virtual host '\(replica.vhost)' on \(view.names[replica.node]) "
+                + "lacks \(count) \(count == 1 ? "message" : "messages")"
                 + (ranges.isEmpty ? "." : ": offsets \(ranges.joined(separator: ", ")).")
         }
         let advice =
@@ -91,23 +87,20 @@ extension ClusterReport {
     }
 
     private var voterZoneNotes: [String] {
-        guard !metadataCriticalZones.isEmpty else { return [] }
+        guard let zones = health.metadata_critical_zones else { return [] }
         return [
-            "The loss of zone \(metadataCriticalZones.joined(separator: " or ")) would stop the whole cluster, because "
+            "The loss of zone \(zones.joined(separator: " or ")) would stop the whole cluster, because "
                 + "at least half of the metadata's voters are there. With five or more nodes, have two in each of two "
                 + "zones, and one in a third."
         ]
     }
 
     private var zoneNotes: [String] {
-        guard let queues = zoneCriticalQueues?["queues"]?.array else { return [] }
-        var names = queues.map { queue -> String in
-            let zones = (queue["critical_zones"]?.array ?? []).map(\.text).joined(separator: " or ")
-            return "'\(queue["name"]?.text ?? "")' in '\(queue["vhost"]?.text ?? "")' (\(zones))"
+        guard let critical = health.zone_critical_queues else { return [] }
+        var names = critical.queues.map { queue in
+            "'\(queue.name)' in '\(queue.vhost)' (\((queue.critical_zones ?? []).joined(separator: " or ")))"
         }
-        if let count = zoneCriticalQueues?["count"]?.integer, count > Int64(queues.count) {
-            names.append("and \(count - Int64(queues.count)) more")
-        }
+        if critical.count > names.count { names.append("and \(critical.count - names.count) more") }
         return [
             "The loss of one zone would stop \(names.joined(separator: ", ")). Each zone must hold fewer than half "
                 + "of a queue's replicas. 'warren queue rebalance' spreads them, which is enough with at least three "
@@ -115,12 +108,12 @@ extension ClusterReport {
         ]
     }
 
-    private var parkedNotes: [String] { parkedQueues.map { [ParkedMessages.note($0)] } ?? [] }
+    private var parkedNotes: [String] { health.parked_queues.map { [ParkedMessages.note($0)] } ?? [] }
 
     private var failedLinkNotes: [String] {
         [
-            (failedShovels, "shovel", "shovel list"),
-            (failedFederationLinks, "federation link", "federation status"),
+            (failedLinks.shovels, "shovel", "shovel list"),
+            (failedLinks.federation_links, "federation link", "federation status"),
         ]
         .filter { $0.0 > 0 }.map { count, noun, command in
             "\(count) \(count == 1 ? "\(noun) has" : "\(noun)s have") failed. 'warren \(command)' shows why."

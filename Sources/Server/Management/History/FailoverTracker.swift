@@ -1,4 +1,5 @@
 package import History
+import ManagementFormat
 import NodeTypes
 import PeerLink
 package import Primitives

@@ -19,12 +19,6 @@ protocol PreFilteredAnswer {
     var unqueried: (any Encodable)? { get }
 }
 
-struct JSONAnswer: ResponseEncodable {
-    let value: JSON
-
-    func encode(to encoder: any Encoder) throws { try value.encode(to: encoder) }
-}
-
 extension Response {
     /// A response that ignores column selection, sorting and paging.
     init(json: JSON) { self.init(jsonText: ResponseBody(byteBuffer: ByteBuffer(bytes: json.utf8))) }
@@ -33,3 +27,25 @@ extension Response {
         self.init(status: .ok, headers: [.contentType: "application/json; charset=utf-8"], body: jsonText)
     }
 }
+
+// `ManagementFormat` does not depend on Hummingbird.
+extension DefinitionsReport: ResponseEncodable {}
+extension HealthView: ResponseEncodable {}
+extension JSON: ResponseEncodable {}
+extension JournalView: ResponseEncodable {}
+extension LoginReport: ResponseEncodable {}
+extension MQTTPage: ResponseEncodable {}
+extension MQTTRestoreResult: ResponseEncodable {}
+extension MQTTSessionView: ResponseEncodable {}
+extension MQTTStoreView: ResponseEncodable {}
+extension PendingMoves: ResponseEncodable {}
+extension QueueLeaders: ResponseEncodable {}
+extension RaftState: ResponseEncodable {}
+extension RebalanceResult: ResponseEncodable {}
+extension RetainedRemoval: ResponseEncodable {}
+extension RoutesView: ResponseEncodable {}
+extension StopReport: ResponseEncodable {}
+extension StreamOffsets: ResponseEncodable {}
+extension StreamPage: ResponseEncodable {}
+extension StreamTruncation: ResponseEncodable {}
+extension TracesView: ResponseEncodable {}
