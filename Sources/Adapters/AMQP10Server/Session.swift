@@ -55,8 +55,8 @@ final class Session: AdapterChannel {
         number = channel.number
         nextIncomingID = begin.nextOutgoingID
         outbox = TransferOutbox(connection, channel: channel.number, window: begin.incomingWindow)
-        channel.publisher.mode = .confirming
-        channel.publisher.refusesForDeletedTransientQueues = false
+        channel.publisher.confirms.mode = .confirming
+        channel.publisher.confirms.refusesForDeletedTransientQueues = false
         channel.adapter = self
     }
 

@@ -51,8 +51,8 @@ final class SessionPublisher {
             return try session.channel.namedTransactions.add(
                 step, receipt: nil, to: transaction, hadQueue: link.hadReplicatedQueue)
         }
-        let number = publisher.nextNumber
-        publisher.expectConfirm(!delivery.isSettled)
+        let number = publisher.confirms.nextNumber
+        publisher.confirms.expectsConfirms = !delivery.isSettled
         let congestedCountBefore = publisher.congestion.messageCount
         link.creditWindow.note(messageSize: message.count)
         if link.unconfirmed == 0 { link.creditWindow.isCongested = false }
@@ -75,7 +75,7 @@ final class SessionPublisher {
         session.pause()
         continuation { [self, session] refusal in
             noteCongestion(since: congestedCountBefore, on: link)
-            if let refusal, publisher.nextNumber == number {
+            if let refusal, publisher.confirms.nextNumber == number {
                 untrackLast()
                 link.refuse(delivery, refusal)
             }
@@ -114,9 +114,9 @@ final class SessionPublisher {
     func processConfirms() {
         // During a commit, the transaction consumes the confirms.
         guard !session.hasEnded, session.channel.transaction == nil else { return }
-        publisher.takeConfirms(answer)
+        publisher.confirms.take(answer)
         while let first = runs.first, first.confirmedCount == first.count { runs.popFirst() }
-        if publisher.unconfirmed == 0 { afterConfirms.take()?() }
+        if publisher.confirms.unconfirmed == 0 { afterConfirms.take()?() }
     }
 
     private func answer(_ answer: ConfirmAnswer) {

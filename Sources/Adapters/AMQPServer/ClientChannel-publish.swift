@@ -9,7 +9,7 @@ extension ClientChannel {
         guard gatewayChannel.transaction == nil else {
             throw AMQPError(.preconditionFailed, "cannot switch from tx to confirm mode", method: ConfirmSelect.id)
         }
-        publisher.mode = .confirming
+        publisher.confirms.mode = .confirming
         if !select.noWait { send(.confirmSelectOk(ConfirmSelectOk())) }
     }
 
@@ -29,7 +29,7 @@ extension ClientChannel {
     /// Defers the message's content and the channel's later frames.
     private func suspend() {
         let token = begin(BasicPublish.id)
-        publisher.whenResumed { [self] in finish(token) { () throws(AMQPError) in } }
+        publisher.pacer.whenResumed { [self] in finish(token) { () throws(AMQPError) in } }
     }
 
     func contentHeader(_ payload: UnsafeRawBufferPointer) throws(AMQPError) {
@@ -42,7 +42,7 @@ extension ClientChannel {
             try publisher.describe(scan, header.properties, bodySize: Int(header.bodySize), hasBody: false)
             guard let mark = linkMark else { return }
             linkMark = nil
-            try publisher.mark(fingerprint: mark.fingerprint, mayRepeat: mark.mayRepeat)
+            try publisher.message.mark(fingerprint: mark.fingerprint, mayRepeat: mark.mayRepeat)
         }
         if isComplete { try finishPublish(UnsafeRawBufferPointer(start: nil, count: 0)) }
     }
@@ -53,7 +53,7 @@ extension ClientChannel {
         if body.isEmpty { body.reserve(publisher.bodySize) }
         body.write(payload)
         if publisher.bodySize >= OutgoingBody.minSize {
-            publisher.reserve(received: body.count, of: publisher.bodySize)
+            publisher.reservation.reserve(received: body.count, of: publisher.bodySize)
         }
         guard isComplete else { return }
         let completeBody = body.take()
@@ -75,7 +75,7 @@ extension ClientChannel {
     /// Defers the channel's next frames until the publisher is ready for them.
     private func awaitPublisher() {
         let token = begin(BasicPublish.id)
-        publisher.whenReady { [self] in finish(token) { () throws(AMQPError) in } }
+        publisher.pacer.whenReady { [self] in finish(token) { () throws(AMQPError) in } }
     }
 
     /// Finishes a publish once the metadata is current, and defers the channel's later frames until then.
@@ -109,7 +109,7 @@ extension ClientChannel {
 
     func writeConfirms() {
         guard !hasEnded && gatewayChannel.transaction == nil else { return }
-        publisher.takeConfirms { answer in
+        publisher.confirms.take { answer in
             guard !answer.isCoveredByNext else { return }
             if answer.isAck {
                 output.bytes.writeAck(channel: number, deliveryTag: answer.tag, multiple: answer.multiple)

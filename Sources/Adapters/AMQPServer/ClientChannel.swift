@@ -87,7 +87,7 @@ final class ClientChannel {
         }
         deferredFrames.append(DeferredFrame(type: type, payload: Bytes(copying: payload), age: gateway.currentArrival))
         deferredBytes += payload.count + FrameFormat.overhead
-        if type == .method && MethodID.peek(payload) == ChannelClose.id { publisher.noteLeaving() }
+        if type == .method && MethodID.peek(payload) == ChannelClose.id { publisher.pacer.noteLeaving() }
     }
 
     private func receiveWhileClosing(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {

@@ -22,7 +22,7 @@ extension ClientConnection {
     /// `connection.close-ok`, its deliveries are requeued and it may declare its exclusive queues again.
     func handleClientClose() {
         if openChannels.contains(where: { $0.isBusy && !($0.isOnlyAwaitingCommit && output.hasLostSocket) }) {
-            for channel in openChannels { channel.publisher.noteLeaving() }
+            for channel in openChannels { channel.publisher.pacer.noteLeaving() }
             gatewayConnection.deadlines.heartbeatAfter = nil
             gatewayConnection.deadlines.silenceLimit = nil
             guard let clientClosedAt else {
@@ -34,7 +34,7 @@ extension ClientConnection {
                 self.clientClosedAt = gateway.now
                 return
             }
-            let since = openChannels.reduce(clientClosedAt) { max($0, $1.publisher.lastProgress) }
+            let since = openChannels.reduce(clientClosedAt) { max($0, $1.publisher.pacer.lastProgress) }
             guard gateway.now - since > gateway.configuration.closeTimeout else { return }
         }
         guard !output.hasLostSocket else { return release() }
@@ -66,7 +66,7 @@ extension ClientConnection {
         if stage == .open && (hasWaitingPublisher || mayCommit) { handleClientClose() } else { release() }
     }
 
-    private var hasWaitingPublisher: Bool { openChannels.contains { $0.publisher.isWaiting } }
+    private var hasWaitingPublisher: Bool { openChannels.contains { $0.publisher.pacer.isWaiting } }
 
     private func release() {
         tearDown(to: .closed)

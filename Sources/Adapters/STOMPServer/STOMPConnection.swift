@@ -124,7 +124,7 @@ package final class STOMPConnection: ProtocolAdapter {
     func suspend(_ frame: STOMPFrame, of session: STOMPSession) {
         begin(frame)
         letAcknowledgementsPass(of: session)
-        session.channel.publisher.whenResumed { [self] in finish(sendsReceipt: false) }
+        session.channel.publisher.pacer.whenResumed { [self] in finish(sendsReceipt: false) }
     }
 
     /// Executes plain acknowledgements ahead of the waiting SEND frames, because they may be needed to end the wait.

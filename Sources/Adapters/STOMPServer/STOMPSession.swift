@@ -35,8 +35,8 @@ final class STOMPSession: AdapterChannel {
         self.connection = connection
         id = connection.gatewayConnection.gateway.uniqueName("session-")
         publisher = channel.publisher
-        publisher.mode = .confirming
-        publisher.refusesForDeletedTransientQueues = false
+        publisher.confirms.mode = .confirming
+        publisher.confirms.refusesForDeletedTransientQueues = false
         channel.adapter = self
     }
 
@@ -86,8 +86,8 @@ final class STOMPSession: AdapterChannel {
                 transaction)
             return true
         }
-        if let receipt = frame["receipt"] { receipts.append(receipt, tag: publisher.nextNumber) }
-        publisher.expectConfirm(frame["receipt"] != nil)
+        if let receipt = frame["receipt"] { receipts.append(receipt, tag: publisher.confirms.nextNumber) }
+        publisher.confirms.expectsConfirms = frame["receipt"] != nil
         let continuation = try mappingRefusal { () throws(Refusal) in
             try properties.withUnsafeBytes { encoded throws(Refusal) in
                 try publisher.publishInPlace(frame.body, to: target.exchange, key: target.key, properties: encoded)
@@ -146,19 +146,19 @@ final class STOMPSession: AdapterChannel {
             return connection.fail(
                 STOMPFailure("Message refused", refused.reason), receipt: receipts.id(of: refused.tag))
         }
-        if publisher.unconfirmed == 0 { afterConfirms.take()?() }
+        if publisher.confirms.unconfirmed == 0 { afterConfirms.take()?() }
     }
 
     /// - Returns: the first refused publish. No receipt is written for it or for later ones.
     private func writeReceipts() -> (tag: UInt64, reason: String)? {
-        publisher.takeConfirms { answer in
+        publisher.confirms.take { answer in
             guard case .refused(let reason) = answer.outcome, answer.tags.lowerBound < firstRefused?.tag ?? .max else {
                 return
             }
             firstRefused = (answer.tags.lowerBound, reason.description)
         }
         let isEarly = connection.gatewayConnection.gateway.planted(.writesReceiptsEarly)
-        let limit = isEarly ? publisher.nextNumber : publisher.oldestUnconfirmed
+        let limit = isEarly ? publisher.confirms.nextNumber : publisher.confirms.oldestUnconfirmed
         receipts.take(below: min(limit, firstRefused?.tag ?? .max), connection.writeReceipt)
         return firstRefused
     }

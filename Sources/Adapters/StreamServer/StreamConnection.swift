@@ -125,7 +125,7 @@ package final class StreamConnection: ProtocolAdapter {
                 return .barrier
             }
         }
-        session.channel.publisher.whenResumed { [self] in
+        session.channel.publisher.pacer.whenResumed { [self] in
             input.unpause()
             resume()
         }

@@ -66,8 +66,6 @@ package struct BrokerConfiguration: Sendable {
     package var amqp10 = AMQP10Options()
     package var stomp = STOMPOptions()
     package var mqtt = MQTTOptions()
-    /// The type of each event loop's bridge; nil for a broker without MQTT.
-    package var topicBridge: (any TopicBridge.Type)?
     package var stream = StreamProtocolOptions()
 
     package var eventVirtualHost = "/"

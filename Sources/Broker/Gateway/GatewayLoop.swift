@@ -8,84 +8,49 @@ import Topology
 ///
 /// All methods run on the event loop. The node passes events to `receive`, and the gateway calls the node through
 /// `BrokerNode`. Output is buffered and sent by `flush`, once per event loop iteration.
-package final class GatewayLoop {
-    package unowned let node: any BrokerNode
-    package let configuration: BrokerConfiguration
-    package let logger: Logger
-    /// The ID by which queues address this event loop.
-    package let id: GatewayID
-    /// Whether this is the main event loop, which monitors the node's resources.
-    package var isMainLoop: Bool { id.loop == 0 }
-
-    /// The time of the last timer tick; see `receive` for the interval.
-    package private(set) var now: Instant
+package final class GatewayLoop: GatewayContext {
     private var lastSweep = Instant.zero
-    private var identifiers: IdentifierSource
-    var freshness = MetadataFreshness()
-    package var topologyGeneration: UInt64 { freshness.topologyGeneration }
-
     package let alarms: Alarms
     package var queueAlarms: QueueAlarms { QueueAlarms(gateway: self) }
     package var clientBudget: ClientBudget { alarms.clientBudget }
-    var clientMemory: ClientMemory { connectionCount.memory }
-    package var isShortOfMemory: Bool { clientMemory.hasMemoryAlarm }
-    var largeBodies: LargeBodies
+    var bodyAdmission = BodyAdmission()
 
-    /// Shared by all event loops of the node.
-    package let connectionCount: ConnectionCount
-    /// The counts that are checked against the limits of users and virtual hosts.
-    var usage: UsageCount { connectionCount.usage }
-    var connections: [UInt64: GatewayConnection] = [:]
-    var schedule: ConnectionSchedule
-    var channels: [UInt64: GatewayChannel] = [:]
-    package private(set) lazy var queues = QueueHandles(self)
+    private(set) var connections: [UInt64: GatewayConnection] = [:]
+    private(set) var schedule: ConnectionSchedule
+    private(set) var channels: [UInt64: GatewayChannel] = [:]
     package private(set) lazy var declarer = QueueDeclarer(self)
-    package var deleter: QueueDeleter { QueueDeleter(gateway: self) }
     package private(set) lazy var replies = DirectReplies(self)
     private(set) lazy var limiter = UsageLimiter(self)
     private(set) lazy var pausedPublishers = PausedPublishers(self)
-    private(set) lazy var deadLetters = DeadLetterPublisher(self)
-    private(set) lazy var internalPublisher = InternalPublisher(self)
-    private(set) lazy var streams = StreamRequests(self)
+    package private(set) lazy var internalPublisher = InternalPublisher(self)
+    package private(set) lazy var streams = StreamRequests(self)
     package private(set) lazy var lease = LoopLease(self)
-    package private(set) lazy var bridge: (any TopicBridge)? = configuration.topicBridge?.init(self)
-    package internal(set) var tracing = Tracing()
-    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
-    package var planted = BugSwitch<BrokerBug>()
-    #if TEST_HOOKS
-        let sabotage: Sabotage?
-    #endif
-    package private(set) lazy var messaging = GatewayMessaging(self)
+    private let bridgeType: (any TopicBridge.Type)?
+    package private(set) lazy var bridge: (any TopicBridge)? = bridgeType?.init(self)
+    package var features: [any GatewayFeature] = []
     package var metadataWork = MetadataWork()
 
     var flushing = FlushState()
     package var listeners: [Listener] = []
     package var isShuttingDown = false
-    package internal(set) var statistics = Statistics()
+    #if TEST_HOOKS
+        private(set) lazy var sabotage = configuration.sabotage.map { Sabotage($0) }
+    #endif
 
     /// - Parameters:
     ///   - node: must outlive the gateway.
+    ///   - bridge: nil for a broker without MQTT.
     ///   - loop: the loop's number within the node.
     ///   - connectionCount: shared by all loops of the node.
     ///   - seed: entropy for generated names.
     ///   - now: the current time, because clients may connect before the first tick.
     package init(
-        node: any BrokerNode, configuration: BrokerConfiguration, logger: Logger, loop: UInt16 = 0,
+        node: any BrokerNode, configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)? = nil, logger: Logger, loop: UInt16 = 0,
         connectionCount: ConnectionCount = ConnectionCount(), seed: UInt64, now: Instant
     ) {
-        self.node = node
-        self.configuration = configuration
-        self.logger = logger
-        id = GatewayID(node: node.nodeID, loop: loop)
         alarms = Alarms(configuration, clientMemory: connectionCount.memory)
-        largeBodies = LargeBodies(configuration.resourceLimits, loops: configuration.eventLoops)
-        self.connectionCount = connectionCount
-        #if TEST_HOOKS
-            sabotage = configuration.sabotage.map { Sabotage($0) }
-        #endif
-        identifiers = IdentifierSource(seed: seed)
-        schedule = ConnectionSchedule(now: now)
-        self.now = now
+        (bridgeType, schedule) = (bridge, ConnectionSchedule(now: now))
+        super.init(node, configuration, logger, loop: loop, connectionCount, seed: seed, now: now)
         alarms.gateway = self
     }
 
@@ -101,9 +66,8 @@ package final class GatewayLoop {
         case .leaderMessage(let message, let group, let sender, _): queues.receive(message, group: group, from: sender)
         case .topologyApplied(let applied):
             for appliedEntry in applied where !appliedEntry.changes.isEmpty { topologyChanged(appliedEntry.changes) }
-        case .gatewayMessage(let payload, let sender, _): messaging.receive(payload, from: sender)
-        case .deadLettersWait(let group): deadLetters.serve(group)
-        case .moveOverdue(let move, let source): deadLetters.moves.finish(move, from: source, on: self)
+        case .gatewayMessage(let payload, let sender, _): receive(payload, from: sender)
+        case .deadLettersWait, .moveOverdue: for feature in features { feature.handle(event) }
         case .liveness(.up(let peer, _)):
             messaging.unreachableSince[peer] = nil
             queues.nodeUp(peer)
@@ -116,7 +80,7 @@ package final class GatewayLoop {
         case .peerLinkReset(let node): peerLinkReset(node)
         case .peerLinkDrained: peerLinkDrained()
         case .logSpaceChanged(let space): alarms.observe(logSpace: space)
-        case .topologyStepped, .topologyExpired, .metadataAnswer, .metadataSyncRequest: break
+        case .liveness(.stalled), .topologyStepped, .topologyExpired, .metadataAnswer, .metadataSyncRequest: break
         }
         switch event {
         case .tick, .leaderChanged, .liveness(.up), .liveness(.suspected), .peerLinkReset: bridge?.handle(event)
@@ -142,7 +106,7 @@ package final class GatewayLoop {
         if now - self.now > GatewayLoop.stallThreshold {
             for connection in connections.values { connection.deadlines.lastReceived = now }
         }
-        self.now = now
+        advance(to: now)
         guard now - lastSweep >= Interval.milliseconds(100) else { return }
         let isHalfSecond = now.nanoseconds / 500_000_000 != lastSweep.nanoseconds / 500_000_000
         lastSweep = now
@@ -155,7 +119,7 @@ package final class GatewayLoop {
         // A congested peer link that is reset never reports that it has drained.
         resumeReading()
         queues.tick(now: now)
-        deadLetters.tick(now: now)
+        for feature in features { feature.handle(.tick(now)) }
         internalPublisher.tick(now: now)
         streams.tick(now: now)
         guard isHalfSecond else { return }
@@ -216,7 +180,7 @@ package final class GatewayLoop {
         guard connections.removeValue(forKey: connection.id) != nil else { return }
         reschedule(connection, at: nil)
         statistics.churn.connectionsClosed += 1
-        statistics.closedClients.addBytes(of: connection)
+        statistics.closedClients.addBytes(received: connection.receivedBytes, sent: connection.output.sentBytes)
         connectionCount.leave()
     }
 
@@ -234,16 +198,4 @@ package final class GatewayLoop {
         statistics.churn.channelsClosed += 1
         channel.announce("channel.closed")
     }
-
-    func nextNumber() -> UInt64 { identifiers.nextNumber() }
-
-    /// Returns a number that is unique on this node in this incarnation; see `GatewayID.init(of:on:)`.
-    func nextSerial() -> UInt64 { id.serial(nextNumber()) }
-
-    func nextClientGeneration() -> UInt32 { identifiers.nextClientGeneration() }
-
-    package func randomNumber() -> UInt64 { identifiers.randomNumber() }
-
-    /// Generates a name in RabbitMQ's format: the prefix and 22 random base64url characters.
-    package func uniqueName(_ prefix: String) -> String { prefix + identifiers.randomName() }
 }

@@ -17,12 +17,12 @@ package final class NodeRequests {
         let answer: (Bytes?) -> Void
     }
 
-    private unowned let gateway: GatewayLoop
+    private unowned let gateway: GatewayContext
     private var pending: [UInt64: Request] = [:]
     /// Handles a request from another node. It may call `answer` later, on the event loop.
     package var handler: ((Bytes, _ answer: @escaping (Bytes) -> Void) -> Void)?
 
-    init(_ gateway: GatewayLoop) { self.gateway = gateway }
+    init(_ gateway: GatewayContext) { self.gateway = gateway }
 
     /// Sends a request to the `handler` of another node.
     ///

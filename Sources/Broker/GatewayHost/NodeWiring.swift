@@ -19,6 +19,7 @@ package final class NodeWiring {
     ///   - defaults: the first virtual host and user of a new cluster.
     package init(_ node: any WiredNode, gateways: GatewayLoops, record: NodeRecord, defaults: TopologyBootstrap) {
         self.gateways = gateways
+        gateways.main.features = [DeadLetterPublisher(gateways.main), MoveFinisher(gateways.main)]
         shard = node.shard
         announcer = NodeAnnouncer(node, record: record, defaults: defaults)
         leases = LeaseKeeper(shard, node: node, gateways: gateways)

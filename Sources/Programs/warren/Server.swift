@@ -249,11 +249,10 @@ final class RunningNode {
         var brokerConfiguration = configuration.broker
         brokerConfiguration.failureTimeout = configuration.failureTimeout
         // Even without an MQTT listener, this node's publishers must reach the MQTT clients of other nodes.
-        brokerConfiguration.topicBridge = MQTTRouter.self
         if configuration.admitsGuestFromSubnet { brokerConfiguration.logins.isNeighbour = AttachedSubnets.contain }
         brokerConfiguration.mqtt.hasListener = configuration.clientListeners.contains { $0.clientProtocol == .mqtt }
         broker = NodeBroker(
-            replication: replication, configuration: brokerConfiguration, record: record,
+            replication: replication, configuration: brokerConfiguration, bridge: MQTTRouter.self, record: record,
             defaults: defaults, loops: loops, logger: logger,
             onFailure: { onExit(.failure($0)) }, onRestart: { onExit(.restart($0)) })
         broker.awaitsDefinitions = definitions != nil

@@ -98,7 +98,7 @@ final class HTTPSession: AdapterConnection, AdapterChannel {
             connection.disconnected()
             throw error
         }
-        channel.publisher.mode = .confirming
+        channel.publisher.confirms.mode = .confirming
         connection.adapter = self
         channel.adapter = self
     }
@@ -126,7 +126,7 @@ final class HTTPSession: AdapterConnection, AdapterChannel {
 
     func flush() {
         var outcome: PublishOutcome?
-        channel.publisher.takeConfirms { outcome = $0.outcome }
+        channel.publisher.confirms.take { outcome = $0.outcome }
         if let outcome { onConfirm?(outcome) }
     }
 }

@@ -66,7 +66,7 @@ package final class NodeBroker {
     ///   - onFailure: called with the reason for a fatal error. The process must exit.
     ///   - onRestart: called with the reason when the process must be restarted.
     package init(
-        replication: ReplicationNode, configuration: BrokerConfiguration, record: NodeRecord,
+        replication: ReplicationNode, configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)? = nil, record: NodeRecord,
         defaults: TopologyBootstrap, loops: any EventLoopGroup, logger: Logger,
         onFailure: @escaping (String) -> Void, onRestart: @escaping (String) -> Void
     ) {
@@ -84,7 +84,7 @@ package final class NodeBroker {
         configuration.eventVirtualHost = defaults.vhost
         let others = loops.makeIterator().filter { $0 !== main }
         let gateways = GatewayLoops(
-            node: self, configuration: configuration, main: EventLoopExecutor(main),
+            node: self, configuration: configuration, bridge: bridge, main: EventLoopExecutor(main),
             others: others.map { EventLoopExecutor($0) }, logger: logger, seed: .random(in: .min ... .max), now: .now)
         wiring = NodeWiring(self, gateways: gateways, record: record, defaults: defaults)
         wiring.announcer.onAnnounced = { [unowned self] in updateReadiness() }

@@ -63,6 +63,7 @@ final class CostNode {
             node: self, configuration: configuration,
             logger: Logger(label: "cost", factory: { _ in SwiftLogNoOpLogHandler() }), seed: random.next(),
             now: cluster.now)
+        gateway.features = [DeadLetterPublisher(gateway)]
     }
 
     /// The cluster is founded, and all links stand.
@@ -73,7 +74,7 @@ final class CostNode {
             links[member.node] = Link()
             shard.peerLinkUp(identity, now: cluster.now)
             shard.nodeUp(member.node, identity.incarnation, now: cluster.now)
-            gateway.receive(.nodeUp(member.node))
+            gateway.receive(.liveness(.up(member.node, Incarnation(1))))
         }
         needsFlush = true
     }

@@ -190,9 +190,7 @@ import Topology
     }
 
     @Test(arguments: [false, true]) func aMessageForTheBridgeIsConfirmedWithALease(isBound: Bool) {
-        var configuration = BrokerConfiguration()
-        configuration.topicBridge = FakeBridge.self
-        let cluster = TestCluster(configuration: configuration)
+        let cluster = TestCluster(bridge: FakeBridge.self)
         let binder = openBindingClient(cluster)
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))

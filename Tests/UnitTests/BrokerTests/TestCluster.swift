@@ -59,7 +59,7 @@ final class TestCluster {
     ///   - level: the feature level that the nodes report to each other. A single node always has the newest.
     init(
         nodes count: UInt16 = 1, loops: Int = 1, registered: UInt16 = .max, level: FeatureLevel = .newest,
-        configuration: BrokerConfiguration = BrokerConfiguration(),
+        configuration: BrokerConfiguration = BrokerConfiguration(), bridge: (any TopicBridge.Type)? = nil,
         shards adjust: (inout ShardConfiguration) -> Void = { _ in }
     ) {
         self.registered = registered
@@ -81,7 +81,7 @@ final class TestCluster {
                 configuration: shardConfiguration, services: [QueueService.self], seed: UInt64(member.node.rawValue),
                 now: now)
             shard.createMetadataGroup(members: members, now: now)
-            return TestNode(shard, in: self, loops: loops, configuration: configuration)
+            return TestNode(shard, in: self, loops: loops, configuration: configuration, bridge: bridge)
         }
         for node in nodes {
             for peer in nodes where peer !== node {

@@ -44,13 +44,13 @@ final class TestNode: WiredNode {
     var gateways: GatewayLoops { wiring.gateways }
     var gateway: GatewayLoop { gateways.main }
 
-    init(_ shard: Shard, in cluster: TestCluster, loops count: Int, configuration: BrokerConfiguration) {
+    init(_ shard: Shard, in cluster: TestCluster, loops count: Int, configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)?) {
         self.cluster = cluster
         self.shard = shard
         queues = shard.queues
         loops = (0..<count).map { TestLoop(in: cluster, seed: UInt64(shard.node.rawValue) << 16 + UInt64($0)) }
         let gateways = GatewayLoops(
-            node: self, configuration: configuration, main: loops[0], others: Array(loops.dropFirst()),
+            node: self, configuration: configuration, bridge: bridge, main: loops[0], others: Array(loops.dropFirst()),
             logger: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), seed: UInt64(nodeID.rawValue),
             now: instant)
         let record = NodeRecord(

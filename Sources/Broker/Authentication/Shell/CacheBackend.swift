@@ -36,19 +36,19 @@ final class CacheBackend: Authenticator {
 
     var name: String { "cache(\(backend.name))" }
 
-    func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
+    func authenticate(_ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer) {
         logIn(request, authorizing: nil, on: gateway, answer) { backend.authenticate(request, on: gateway, $0) }
     }
 
     func authorize(
-        _ user: String, _ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
     ) {
         logIn(request, authorizing: user, on: gateway, answer) { backend.authorize(user, request, on: gateway, $0) }
     }
 
     private func logIn(
-        _ request: LoginRequest, authorizing user: String?, on gateway: GatewayLoop,
-        _ answer: @escaping GatewayLoop.LoginAnswer, queryBackend: (@escaping GatewayLoop.LoginAnswer) -> Void
+        _ request: LoginRequest, authorizing user: String?, on gateway: GatewayContext,
+        _ answer: @escaping GatewayContext.LoginAnswer, queryBackend: (@escaping GatewayContext.LoginAnswer) -> Void
     ) {
         guard let key = key(of: request, authorizing: user) else { return queryBackend(answer) }
         if let cached = logins.value(for: key, now: gateway.now), cached.isCurrent(in: gateway.node.topology) {
@@ -120,7 +120,7 @@ private struct CachedPolicy: AccessPolicy {
     }
 
     func ask(
-        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayLoop,
+        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayContext,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
         guard request.size <= CachedPolicy.sizeLimit else {

@@ -27,7 +27,7 @@ final class HTTPBackend: Authenticator {
 
     var name: String { "http" }
 
-    func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
+    func authenticate(_ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer) {
         var password: [UInt8]?
         if case .password(_, let clientPassword) = request.credentials { password = clientPassword }
         logIn(request.credentials.user, password: password, request.client, answer)
@@ -35,13 +35,13 @@ final class HTTPBackend: Authenticator {
 
     /// As in RabbitMQ, the service gets a user request without a password.
     func authorize(
-        _ user: String, _ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
     ) {
         logIn(user, password: nil, request.client, answer)
     }
 
     private func logIn(
-        _ user: String, password: [UInt8]?, _ client: LoginClient, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ user: String, password: [UInt8]?, _ client: LoginClient, _ answer: @escaping GatewayContext.LoginAnswer
     ) {
         var parameters = HTTPBackend.parameters(["username": user, "vhost": client.vhost, "client_id": client.id])
         if let password { parameters.insert(("password", password), at: 1) }
@@ -115,7 +115,7 @@ private struct HTTPPolicy: AccessPolicy {
     func decision(on request: PermissionRequest, for client: LoginClient) -> Bool? { nil }
 
     func ask(
-        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayLoop,
+        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayContext,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
         let path: HTTPBackendOptions.Path

@@ -26,13 +26,13 @@ final class LDAPBackend: Authenticator {
 
     var name: String { "ldap" }
 
-    func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
+    func authenticate(_ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer) {
         logIn(request.credentials.user, password: LDAPBackend.password(of: request), request.client, answer)
     }
 
     /// Without `other_bind`, queries run as the user, so the directory must accept the same password.
     func authorize(
-        _ user: String, _ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
     ) {
         let password = options.otherAccount.identity == nil ? LDAPBackend.password(of: request) : nil
         logIn(user, password: password, request.client, answer)
@@ -43,7 +43,7 @@ final class LDAPBackend: Authenticator {
     }
 
     private func logIn(
-        _ user: String, password: [UInt8]?, _ client: LoginClient, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ user: String, password: [UInt8]?, _ client: LoginClient, _ answer: @escaping GatewayContext.LoginAnswer
     ) {
         if let refusal = LDAPLogin.refusal(user: user, password: password, options) { return answer(.failure(refusal)) }
         pool.run(for: user) { [options] in
@@ -82,7 +82,7 @@ private struct LDAPPolicy: AccessPolicy {
     }
 
     func ask(
-        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayLoop,
+        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayContext,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
         if password?.isRejected == true { return answer(.failure(.unavailable(LDAPPasswords.rejection))) }

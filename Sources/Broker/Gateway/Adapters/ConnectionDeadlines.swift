@@ -17,7 +17,7 @@ package struct ConnectionDeadlines: Sendable {
 
 extension GatewayConnection {
     @inline(__always)
-    func wake() {
+    package func wake() {
         if deadlines.tickSlot > gateway.schedule.nextSlot { gateway.reschedule(self, at: .zero) }
     }
 

@@ -241,10 +241,10 @@ package final class ConnectionOutput {
     // MARK: Unread stream records
 
     /// The offset in the connection's output of the next byte.
-    var position: Int { Int(truncatingIfNeeded: sentBytes) + bytes.count }
+    package var position: Int { Int(truncatingIfNeeded: sentBytes) + bytes.count }
 
     /// Counts what was written since `position` was `start` as messages from a stream.
-    func noteRecords(from start: Int) { records.add(start..<position, now: gateway.now) }
+    package func noteRecords(from start: Int) { records.add(start..<position, now: gateway.now) }
 
     /// Returns whether more messages from streams may be written. If not, the connection is flushed when they may.
     ///

@@ -30,7 +30,7 @@ package final class GatewayChannel {
     /// Unique on this node in this incarnation. Other nodes address the channel by it.
     let serial: UInt64
     package let connection: GatewayConnection
-    let gateway: GatewayLoop
+    package let gateway: GatewayLoop
     package let access: Access
     package var adapter: (any AdapterChannel)?
     package private(set) lazy var publisher = Publisher(self)
@@ -41,7 +41,7 @@ package final class GatewayChannel {
     package internal(set) lazy var namedTransactions = NamedTransactions(self)
 
     var sessions: [GroupID: QueueSession] = [:]
-    var streams: StreamChannel?
+    package var streams: (any ChannelStreams)?
     var streamSessions: [GroupID: StreamSession] = [:]
     /// The messages that `Operations.take` has taken, oldest first.
     private var takenMessages: [(queue: QueueRecord, session: QueueSession, number: UInt64)] = []
@@ -52,7 +52,7 @@ package final class GatewayChannel {
     package var unattributedTraffic = MessageTraffic()
     /// Set by the first call of `end`. `hasEnded` is set later if a commit is still in progress.
     private(set) var hasLostClient = false
-    private(set) var hasEnded = false
+    package private(set) var hasEnded = false
     /// Counts the queues in which the channel's end has yet to take effect. The reply to a close waits for them.
     package let closing = Countdown()
 
@@ -85,8 +85,8 @@ package final class GatewayChannel {
     /// Returns a refusal if an operation that began at `since` has timed out. Back-pressure on a publish has no time
     /// limit, and a commit times out only when it makes no progress.
     package func timeoutRefusal(since: Instant, now: Instant) -> Refusal? {
-        if publisher.isWaiting && transaction == nil { return nil }
-        guard now - max(since, publisher.lastProgress) > gateway.configuration.operationTimeout else { return nil }
+        if publisher.pacer.isWaiting && transaction == nil { return nil }
+        guard now - max(since, publisher.pacer.lastProgress) > gateway.configuration.operationTimeout else { return nil }
         return .unavailable("the queue has no leader, or the leader did not respond in time")
     }
 
@@ -179,8 +179,8 @@ package final class GatewayChannel {
         var traffic = unattributedTraffic
         traffic.received = publisher.publishedCount
         if publisher.mode == .confirming {
-            traffic.receivedToConfirm = publisher.ledger.next - 1
-            traffic.confirmed = publisher.ledger.confirmedCount
+            traffic.receivedToConfirm = publisher.confirms.ledger.next - 1
+            traffic.confirmed = publisher.confirms.ledger.confirmedCount
         }
         subscriptions.count(into: &traffic)
         if let streams { traffic += streams.traffic }

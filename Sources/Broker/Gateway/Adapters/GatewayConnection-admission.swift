@@ -72,7 +72,7 @@ extension GatewayConnection {
         let renew = { [self] (renewedPrincipal: Principal) in
             do throws(Refusal) { try checkAccess(of: renewedPrincipal, to: vhost) } catch { return done(error) }
             principal = renewedPrincipal
-            for channel in channelsInOrder { channel.publisher.routes.removeAll() }
+            for channel in channelsInOrder { channel.publisher.router.forgetRoutes() }
             permissionsChanged()
             wake()
             if isOpen { done(nil) }

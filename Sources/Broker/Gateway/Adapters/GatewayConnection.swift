@@ -233,7 +233,7 @@ package final class GatewayConnection {
     }
 
     /// Stops reading from a connection whose message could not wait for the end of an alarm.
-    func blockForAlarm(_ reason: String, size: Int) {
+    package func blockForAlarm(_ reason: String, size: Int) {
         guard alarmState != .readingPaused, alarmReason != nil else { return }
         if limitsPublishersByCredit {
             bytesPublishedDuringAlarm += size

@@ -60,7 +60,7 @@ package final class HeldInput {
     var isAbandoned: Bool {
         guard isWaiting, connection.output.hasLostSocket else { return false }
         // A commit has to reach all of its queues.
-        guard connection.channels.values.allSatisfy({ $0.publisher.flowControl.distribution == nil }) else {
+        guard connection.channels.values.allSatisfy({ $0.publisher.pacer.distribution == nil }) else {
             return false
         }
         let gateway = connection.gateway

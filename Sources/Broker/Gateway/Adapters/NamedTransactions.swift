@@ -141,7 +141,7 @@ package final class NamedTransactions {
     private func finish(_ name: Bytes) {
         abort(name)
         channel.transaction = nil
-        channel.publisher.mode = .confirming
+        channel.publisher.confirms.mode = .confirming
     }
 
     /// Most publishes complete immediately. A loop replays them, because recursion would overflow the stack.
@@ -168,7 +168,7 @@ package final class NamedTransactions {
                 sender.publisher.publish(body, to: exchange, key: key, properties: properties, format: format) {
                     [self] refusal in
                     if let refusal { return done(refusal) }
-                    if next.hadTarget && sender.publisher.held.messages.last?.targetCount == 0 {
+                    if next.hadTarget && sender.publisher.transaction.held.messages.last?.targetCount == 0 {
                         sender.transaction?.hasLostQueue = true
                     }
                     if isLoopWaiting { isRouted = true } else { replay(recording, publishingIn: sender, done) }
@@ -176,7 +176,7 @@ package final class NamedTransactions {
                 isLoopWaiting = false
                 guard isRouted else { return }
                 if sender.publisher.mustWait {
-                    return sender.publisher.whenReady { [self] in replay(recording, publishingIn: sender, done) }
+                    return sender.publisher.pacer.whenReady { [self] in replay(recording, publishingIn: sender, done) }
                 }
             }
         }
@@ -189,7 +189,7 @@ package final class NamedTransactions {
     }
 
     private func reserve(_ size: Int, in recording: Recording) throws(Refusal) {
-        try channel.publisher.checkTransaction(messages: recording.steps.count, bytes: recording.size, adding: size)
+        try channel.publisher.transaction.checkRoom(messages: recording.steps.count, bytes: recording.size, adding: size)
         recording.size += size
         countedBytes += size
         channel.gateway.clientMemory.addTransactionBytes(size)

@@ -23,7 +23,7 @@ final class PendingCommit {
     /// Returns whether the channels must stay open for this commit although their client is gone.
     func outlivesClient() -> Bool {
         guard !hasStalled, !gateway.planted(.abandonsCommits),
-            channels.contains(where: { $0.transaction?.settlements.isEmpty == false || $0.publisher.holdsMessages })
+            channels.contains(where: { $0.transaction?.settlements.isEmpty == false || !$0.publisher.transaction.held.messages.isEmpty })
         else { return false }
         guard !isCounted else { return true }
         isCounted = gateway.connectionCount.admitCommit(limit: gateway.configuration.connectionLimit)
@@ -47,8 +47,4 @@ final class PendingCommit {
         for channel in committedChannels { channel.commit = nil }
         for channel in committedChannels where channel.hasLostClient { channel.end() }
     }
-}
-
-extension Publisher {
-    fileprivate var holdsMessages: Bool { !held.messages.isEmpty }
 }

@@ -126,7 +126,7 @@ package final class SerialInput {
         setHeldBytes(isReady ? 0 : waitingBytes)
         guard isReady, waitingBytes >= LargeBodies.minSize, let channel else { return }
         hasReservation = true
-        channel.publisher.reserve(received: waitingBytes, of: max(result.nextSize, waitingBytes))
+        channel.publisher.reservation.reserve(received: waitingBytes, of: max(result.nextSize, waitingBytes))
     }
 
     /// Runs `body` on the input that has not been executed. While frames are being parsed, `body` gets no bytes.
@@ -139,7 +139,7 @@ package final class SerialInput {
     package func frameIsComplete() {
         guard hasReservation else { return }
         hasReservation = false
-        channel?.publisher.releaseMemory()
+        channel?.publisher.reservation.release()
     }
 
     /// Discards all input, now and in the future.

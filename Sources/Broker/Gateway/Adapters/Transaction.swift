@@ -43,7 +43,7 @@ package final class Transaction {
         forgetSettlements()
         hasLostQueue = false
         channel.subscriptions.restoreHeld()
-        channel.publisher.rollBack()
+        channel.publisher.transaction.rollBack()
     }
 
     private func forgetSettlements() {
@@ -91,14 +91,14 @@ package final class Transaction {
         }
     }
 
-    private var unleasedRoutes: [UnleasedRoute] { channel.publisher.held.messages.compactMap(\.state.unleasedRoute) }
+    private var unleasedRoutes: [UnleasedRoute] { channel.publisher.transaction.held.messages.compactMap(\.state.unleasedRoute) }
 
     private static func send(_ parts: [Transaction], _ done: @escaping (Refusal?) -> Void) {
         if let refusal = blockingReason(for: parts) { return done(refusal) }
         let sessions = sessions(of: parts)
         let lateSettlements = { parts.reduce(0) { $0 + $1.channel.subscriptions.revoked.lateSettlements } }
         let lateBefore = lateSettlements()
-        let namedQueues: [GroupID] = parts.flatMap { Array($0.channel.publisher.held.namedQueues) }
+        let namedQueues: [GroupID] = parts.flatMap { Array($0.channel.publisher.transaction.held.namedQueues) }
         var pendingParts = parts.count
         var isComplete = true
         for part in parts where !part.channel.hasEnded {
@@ -139,7 +139,7 @@ package final class Transaction {
         return removedTagRanges.contains { table.unacked.heldTags[$0].contains { table.wasRevoked($0...$0) } }
     }
 
-    private var addressesDeletedQueue: Bool { hasLostQueue || isAnyDeleted(Array(channel.publisher.held.namedQueues)) }
+    private var addressesDeletedQueue: Bool { hasLostQueue || isAnyDeleted(Array(channel.publisher.transaction.held.namedQueues)) }
 
     private func isAnyDeleted(_ queues: [GroupID]) -> Bool {
         let topology = channel.gateway.node.topology
@@ -158,7 +158,7 @@ package final class Transaction {
     private func store(maySettle: Bool, _ done: @escaping (_ isStored: Bool) -> Void) {
         invariant(completion == nil && !isPartial, "the previous commit has completed")
         hasLostQueue = false
-        channel.publisher.commit(settlements: maySettle ? settlementCommands : []) { [self] in
+        channel.publisher.transaction.commit(settlements: maySettle ? settlementCommands : []) { [self] in
             if maySettle { settle() }
         } done: { [self] in
             completion = done
@@ -179,8 +179,8 @@ package final class Transaction {
 
     func continueCommit() {
         guard let done = completion else { return }
-        channel.publisher.takeConfirms { if !$0.isAck { isPartial = true } }
-        guard channel.publisher.unconfirmed == 0 else { return }
+        channel.publisher.confirms.take { if !$0.isAck { isPartial = true } }
+        guard channel.publisher.confirms.unconfirmed == 0 else { return }
         let isStored = !isPartial
         completion = nil
         isPartial = false
@@ -192,10 +192,10 @@ extension GatewayChannel {
     /// Puts the channel into transaction mode. It must have no unconfirmed publishes.
     @discardableResult package func beginTransactions() -> Transaction {
         if let transaction { return transaction }
-        precondition(publisher.unconfirmed == 0, "a commit takes every confirm for its own")
+        precondition(publisher.confirms.unconfirmed == 0, "a commit takes every confirm for its own")
         let transaction = Transaction(self)
         self.transaction = transaction
-        publisher.mode = .transactional
+        publisher.confirms.mode = .transactional
         return transaction
     }
 }

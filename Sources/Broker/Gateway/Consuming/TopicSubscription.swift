@@ -54,8 +54,3 @@ package struct TopicSubscription: Equatable {
 extension QueueRecord {
     func text(_ argument: String) -> String? { if case .string(let text)? = arguments[argument] { text } else { nil } }
 }
-
-extension GatewayConnection {
-    /// The container ID of an AMQP 1.0 client, which JMS calls the client ID.
-    package var containerID: String? { clientProtocol == .amqp10 ? clientProperties["container_id"]?.text : nil }
-}

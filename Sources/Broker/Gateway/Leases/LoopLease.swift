@@ -1,28 +1,7 @@
 import Logging
-package import NodeTypes
+import NodeTypes
 package import Primitives
 package import Topology
-
-/// The state of a node's ``MetadataLease``, as sent to its event loops. The defaults restrict nothing.
-package struct LeaseStatus: Equatable, Sendable {
-    package var expiry: Instant
-    package var fencedThrough: LogIndex
-    package var skippedThrough = LogIndex.zero
-    /// Whether the node has been without a majority for so long that its clients should use another one.
-    var isInMinority: Bool
-    /// The nodes that vote on the metadata; nil if all are meant to.
-    package var voters: [NodeID]?
-    /// The peers that are not serving.
-    package var nodeStates: [NodeID: NodeState] = [:]
-
-    package init(
-        expiry: Instant = .distantFuture, fencedThrough: LogIndex = LogIndex(.max), isInMinority: Bool = false
-    ) {
-        self.expiry = expiry
-        self.fencedThrough = fencedThrough
-        self.isInMinority = isInMinority
-    }
-}
 
 /// Enforces the node's metadata lease on one event loop. Commands wait while the lease has expired. A declaration waits
 /// until the deletion of an earlier queue of that name is fenced: no node with a lease can still use that queue.
@@ -44,7 +23,7 @@ package final class LoopLease {
     }
 
     private unowned let gateway: GatewayLoop
-    package private(set) var status = LeaseStatus()
+    package var status: LeaseStatus { gateway.leaseStatus }
     private var hasHeldCommands = false
     private var unfencedDeletions: [QueueName: LogIndex] = [:]
     /// The index of the last snapshot. It does not say which queues were deleted, so any name may be affected.
@@ -72,9 +51,7 @@ package final class LoopLease {
     /// The nodes of which a majority must be up for this node to serve.
     package var voters: [NodeID] { status.voters ?? gateway.node.members }
 
-    /// Whether the lease is valid, so that this loop has applied every fenced change. It reads the clock, because the
-    /// process may have been paused since the last tick.
-    package var isHeld: Bool { status.expiry == .distantFuture || gateway.node.instant < status.expiry }
+    package var isHeld: Bool { gateway.holdsLease }
 
     /// Returns whether the commands that clients have sent so far may go to their queues.
     package func admitsCommands() -> Bool {
@@ -83,8 +60,6 @@ package final class LoopLease {
         return gateway.planted(.ignoresLease)
     }
 
-    func state(of node: NodeID) -> NodeState { status.nodeStates[node] ?? .serving }
-
     /// Call this before a client's input is handled. Without a lease, each message needs an `UnleasedRoute`.
     func noteInput() {
         guard status.expiry != invalidatedExpiry, !isHeld else { return }
@@ -92,7 +67,7 @@ package final class LoopLease {
         gateway.invalidateRoutes()
     }
 
-    func holdConfirm(_ tag: UInt64, of publisher: Publisher, _ route: UnleasedRoute) {
+    func holdConfirm(_ tag: UInt64, of publisher: PublishConfirms, _ route: UnleasedRoute) {
         missedRoutes.delayConfirm(tag, of: publisher, route)
         // The lease may be back already: a message for many queues is numbered in a later turn than it is routed.
         if isHeld { gateway.node.schedule(after: .zero) { [gateway] in gateway.lease.resumeIfHeld() } }
@@ -157,9 +132,9 @@ package final class LoopLease {
         }
     }
 
-    func update(_ next: LeaseStatus) {
+    package func update(_ next: LeaseStatus) {
         let previous = status
-        status = next
+        gateway.leaseStatus = next
         if hasHeldCommands && next.expiry > previous.expiry {
             hasHeldCommands = false
             gateway.peerLinkDrained()

@@ -22,7 +22,7 @@ struct MissedRoutes {
     private var origins: Set<UnleasedRoute.Origin> = []
     private var bytes = 0
 
-    mutating func delayConfirm(_ tag: UInt64, of publisher: Publisher, _ route: UnleasedRoute) {
+    mutating func delayConfirm(_ tag: UInt64, of publisher: PublishConfirms, _ route: UnleasedRoute) {
         // Near the limit, routes are not kept, so that the messages of one channel and exchange merge into one run.
         let retainedRoute = runs.count < MissedRoutes.runLimit / 2 ? retainRoute(route) : nil
         if let last = runs.last, last.route === retainedRoute, last.channel === publisher.channel,
@@ -33,9 +33,9 @@ struct MissedRoutes {
             let origin = origins.insert(route.address.origin).memberAfterInsert
             runs.append(Run(channel: publisher.channel, tags: tag...tag, route: retainedRoute, origin: origin))
         } else {
-            return publisher.ledger.refuse(tag, .unavailable)
+            return publisher.markRefused(tag, .unavailable)
         }
-        publisher.ledger.addTarget(to: tag)
+        publisher.addTarget(to: tag)
     }
 
     private mutating func retainRoute(_ route: UnleasedRoute) -> UnleasedRoute? {
@@ -51,17 +51,30 @@ struct MissedRoutes {
         for run in runs {
             guard let channel = run.channel, !channel.hasEnded else { continue }
             invariant(
-                !channel.publisher.ledger.isAnswered(run.tags.lowerBound),
+                !channel.publisher.confirms.ledger.isAnswered(run.tags.lowerBound),
                 "a message that was routed without a lease is not confirmed before its route is checked")
             if run.route?.hasMissedTarget(on: gateway) ?? gateway.lease.mayHaveMissedRoute(from: run.origin) {
                 refusals[channel.serial, default: (channel, 0)].count += run.tags.count
-                channel.publisher.refuse(run.tags, .staleRoute)
+                channel.publisher.confirms.refuse(run.tags, .staleRoute)
             } else {
-                withExtendedLifetime(channel) { channel.publisher.confirm(run.tags, isStored: false) }
+                withExtendedLifetime(channel) { channel.publisher.confirms.confirm(run.tags, isStored: false) }
             }
         }
         for (channel, count) in refusals.values {
             channel.connection.log("refused \(count) messages: \(PublishOutcome.Reason.staleRoute)", level: .warning)
         }
+    }
+}
+
+extension UnleasedRoute {
+    /// Whether the message has to be refused. The loop must have a lease again.
+    func hasMissedTarget(on gateway: GatewayLoop) -> Bool {
+        guard gateway.lease.mayHaveMissedRoute(from: address.origin) else { return false }
+        if cachedHasMissedTarget == nil {
+            let (exchange, vhost) = (String(decoding: address.origin.exchange), String(decoding: address.origin.vhost))
+            cachedHasMissedTarget = gateway.planted(.refusesForAnyRoute)
+                || !isUnchanged { gateway.routeInternally(to: exchange, in: vhost, key: address.key, otherKeys: $0, properties: $1) }
+        }
+        return cachedHasMissedTarget == true
     }
 }

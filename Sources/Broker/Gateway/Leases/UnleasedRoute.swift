@@ -24,7 +24,7 @@ final class UnleasedRoute {
     private let queues: Set<GroupID>
     private let delayedExchanges: Set<String>
     private let reachesBridgedExchange: Bool
-    private var cachedHasMissedTarget: Bool?
+    var cachedHasMissedTarget: Bool?
 
     init(
         _ routing: Routing, vhost: String, key: Bytes, otherKeys: [Bytes], properties: () -> BasicProperties?,
@@ -41,21 +41,9 @@ final class UnleasedRoute {
 
     var canBeShared: Bool { message == nil }
 
-    /// Whether the message has to be refused. The loop must have a lease again.
-    func hasMissedTarget(on gateway: GatewayLoop) -> Bool {
-        guard gateway.lease.mayHaveMissedRoute(from: address.origin) else { return false }
-        if cachedHasMissedTarget == nil {
-            cachedHasMissedTarget = gateway.planted(.refusesForAnyRoute) || !isUnchanged(on: gateway)
-        }
-        return cachedHasMissedTarget == true
-    }
-
     /// Whether routing the message again proves that it has no additional target. Returns false if that is uncertain.
-    private func isUnchanged(on gateway: GatewayLoop) -> Bool {
-        let current = gateway.routeInternally(
-            to: String(decoding: address.origin.exchange), in: String(decoding: address.origin.vhost),
-            key: address.key, otherKeys: message?.otherKeys ?? []
-        ) { message?.properties ?? BasicProperties() }
+    func isUnchanged(by route: (_ otherKeys: [Bytes], () -> BasicProperties) -> Routing?) -> Bool {
+        let current = route(message?.otherKeys ?? []) { message?.properties ?? BasicProperties() }
         guard let current, message != nil || !current.dependsOnHeaders else { return false }
         return queues.isSuperset(of: current.matches + current.historyQueues)
             && delayedExchanges.isSuperset(of: current.delayedExchanges)

@@ -58,7 +58,7 @@ package protocol AccessPolicy: Sendable {
     ///
     /// - Parameter answer: must be called once, on the broker's event loop, either immediately or later.
     func ask(
-        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayLoop,
+        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayContext,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     )
 }
@@ -66,7 +66,7 @@ package protocol AccessPolicy: Sendable {
 extension AccessPolicy {
     /// The default, for a policy that always decides without waiting.
     package func ask(
-        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayLoop,
+        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayContext,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
         answer(.success(decision(on: request, for: client) ?? false))

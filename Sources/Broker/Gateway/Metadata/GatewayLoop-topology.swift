@@ -1,50 +1,12 @@
 import Primitives
 package import Topology
 
-/// Receives the metadata changes on one event loop.
-package protocol TopologyObserver: AnyObject {
-    func topologyChanged(_ changes: [TopologyChange])
-}
-
-/// An event loop's caches and background work that depend on the metadata.
-package struct MetadataWork {
-    /// Required changes whose proposal failed and will be retried.
-    var cleanups: [TopologyCommand] = []
-    /// By connection ID.
-    var recentDeclarations: [UInt64: RecentDeclarations] = [:]
-    fileprivate var effectiveArguments: [GroupID: TopologyArguments] = [:]
-    let filters = SubscriptionFilters()
-    package var observer: (any TopologyObserver)?
-
-    mutating func expireDeclarations(now: Instant) {
-        guard !recentDeclarations.isEmpty else { return }
-        recentDeclarations = recentDeclarations.compactMapValues { recent in
-            var recent = recent
-            recent.expire(now: now)
-            return recent.items.isEmpty ? nil : recent
-        }
-    }
-}
-
 extension GatewayLoop {
-    /// Cached for the message path, because the topology's own method matches the queue against every policy.
-    func effectiveArguments(of queue: QueueRecord) -> TopologyArguments {
-        if let cached = metadataWork.effectiveArguments[queue.group] { return cached }
-        let arguments = node.topology.effectiveArguments(of: queue)
-        if node.topology.queue(group: queue.group) != nil { metadataWork.effectiveArguments[queue.group] = arguments }
-        return arguments
-    }
-
     package func topologyChanged(_ changes: [TopologyChange]) {
-        freshness.topologyGeneration += 1
-        if changes.contains(where: \.mayChangeEffectiveArguments) {
-            for handle in queues.byGroup.values { handle.forgetTraits() }
-            metadataWork.effectiveArguments = [:]
-        }
-        for case .queueDeleted(let record) in changes { metadataWork.effectiveArguments[record.group] = nil }
+        invalidateCaches(after: changes)
         metadataWork.filters.topologyChanged(changes)
         freshness.note(changes, in: node.topology)
-        deadLetters.topologyChanged(changes)
+        for feature in features { feature.topologyChanged(changes) }
         lease.topologyChanged(changes)
         alarms.topologyChanged()
         for change in changes {

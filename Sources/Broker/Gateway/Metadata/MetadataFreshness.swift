@@ -1,4 +1,4 @@
-import Topology
+package import Topology
 
 /// The logical arrival time of a request: the number of metadata checks that had started by then.
 package struct RequestArrival {
@@ -45,7 +45,7 @@ struct MetadataFreshness {
     fileprivate mutating func confirm(_ checkID: UInt64) { lastConfirmedCheck = max(lastConfirmedCheck, checkID) }
 }
 
-extension GatewayLoop {
+extension GatewayContext {
     /// The logical arrival time of a request that arrives now. An adapter records it if it defers the request.
     package var currentArrival: RequestArrival { RequestArrival(startedChecks: freshness.startedChecks) }
 
@@ -65,7 +65,7 @@ extension GatewayLoop {
 
 extension TopologyChange {
     /// Whether a message may reach a queue that it did not reach before.
-    func mayAddRoute(in topology: Topology) -> Bool {
+    package func mayAddRoute(in topology: Topology) -> Bool {
         switch self {
         case .queueCreated, .bindingCreated, .exchangeCreated, .policySet, .policyCleared, .replaced: true
         case .bindingDeleted(let binding): topology.mayReroute(without: binding)

@@ -1,9 +1,9 @@
-import Primitives
+package import Primitives
 import Topology
 
 extension Topology {
     /// The exchanges that a message for `first` can reach, each with the alternate exchanges that it names.
-    func reachableExchanges(from first: String, vhost: String) -> [Bytes: [String]] {
+    package func reachableExchanges(from first: String, vhost: String) -> [Bytes: [String]] {
         var reached: [Bytes: [String]] = [:]
         var pending = [first]
         while let name = pending.popLast() {

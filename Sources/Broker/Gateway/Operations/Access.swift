@@ -26,7 +26,7 @@ package struct Access {
     /// A connection's principal is not copied, because the client can renew it.
     private var principal: Principal { connection?.principal ?? requester ?? .nobody }
     package var user: String { principal.name }
-    var topology: Topology { gateway.node.topology }
+    package var topology: Topology { gateway.node.topology }
 
     // MARK: Lookup
 
@@ -68,7 +68,7 @@ package struct Access {
         decision(kind, .exchange, name) == .allowed
     }
 
-    func decision(_ kind: PermissionKind, _ resource: PermissionRequest.ResourceKind, _ name: String) -> AccessDecision
+    package func decision(_ kind: PermissionKind, _ resource: PermissionRequest.ResourceKind, _ name: String) -> AccessDecision
     {
         let principal = principal
         // The delay queue holds the messages of all delayed-message exchanges, including those the user may not read.
@@ -91,7 +91,7 @@ package struct Access {
     }
 
     /// Whether the user has lost a permission that it is using. A backend is not asked again for that.
-    func isRevoked(_ kind: PermissionKind, queue name: String) -> Bool {
+    package func isRevoked(_ kind: PermissionKind, queue name: String) -> Bool {
         guard let authorization = principal.authorization else { return !allows(kind, queue: name) }
         return authorization.revokes(.resource(vhost: vhost, .queue, name: name, kind))
     }
@@ -101,7 +101,7 @@ package struct Access {
     }
 
     /// Continues after a failed check, so that a login backend is asked about all queues together.
-    func check(_ kinds: [PermissionKind], queues names: [String]) throws(Refusal) {
+    package func check(_ kinds: [PermissionKind], queues names: [String]) throws(Refusal) {
         var firstRefusal: Refusal?
         for name in names {
             for kind in kinds {
@@ -144,7 +144,7 @@ package struct Access {
     }
 
     /// Checks that the user may publish to an exchange with this key (`.write`), or bind to it (`.read`).
-    func check(_ kind: PermissionKind, key: String, of exchange: ExchangeRecord?) throws(Refusal) {
+    package func check(_ kind: PermissionKind, key: String, of exchange: ExchangeRecord?) throws(Refusal) {
         guard let exchange, hasTopics(exchange) else { return }
         // A binding to an exchange of any other type can receive every topic.
         let matchesByKey = kind == .write || exchange.routingType == .topic || exchange.routingType == .direct

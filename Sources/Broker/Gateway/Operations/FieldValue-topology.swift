@@ -1,4 +1,5 @@
 package import AMQP
+package import Primitives
 package import Topology
 
 extension FieldTable {
@@ -21,5 +22,17 @@ extension FieldValue {
         case .list(let values): self = .array(values.map { FieldValue($0) })
         case .table(let table): self = .table(FieldTable(table))
         }
+    }
+}
+
+extension FieldValue {
+    /// The routing keys that a header `CC` or `BCC` names.
+    package var keys: [Bytes] {
+        guard case .array(let values) = self else { return [] }
+        return values.compactMap(\.longString)
+    }
+
+    package func isDeath(in queue: String) -> Bool {
+        table?["queue"]?.text?.utf8.elementsEqual(queue.utf8) ?? false
     }
 }

@@ -50,7 +50,7 @@ package struct Operations {
     var mayHaveStaleMetadata: Bool { !gateway.freshness.covers(age) }
 
     /// Throws if the metadata may be stale, so that `attempt` retries the step after a metadata check.
-    func requireCurrentMetadata() throws(Refusal) {
+    package func requireCurrentMetadata() throws(Refusal) {
         if mayHaveStaleMetadata { throw .noMetadata }
     }
 

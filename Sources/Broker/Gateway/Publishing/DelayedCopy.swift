@@ -2,7 +2,7 @@ import AMQP
 import Messages
 import Primitives
 import QuorumQueue
-package import Topology
+import Topology
 
 /// The copy of a client's message that goes to the delay queue, the internal queue behind delayed-message exchanges.
 final class DelayedCopy {
@@ -20,23 +20,16 @@ final class DelayedCopy {
 
     /// - Returns: the sequence number; 0 when the session is gone.
     @inline(never)
-    func publish(from publisher: Publisher, _ body: UnsafeRawBufferPointer, in session: QueueSession) -> UInt64 {
-        var options = publisher.publish.options
+    func publish(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, _ options: PublishOptions, in session: SessionID, of handle: QueueHandle) -> UInt64 {
+        var options = options
         // Only the final target queues deduplicate by ID, because a publisher may number messages per queue.
         if !options.isLinked { options.publishingID = nil }
-        return publisher.head.withUnsafeBytes { bytes in
+        return head.withUnsafeBytes { bytes in
             guard let view = try? MessageView(bytes), let scan = try? PropertyScan(view.properties) else {
                 preconditionFailure("the publisher has checked its head")
             }
             let head = DelayedRoute.head(of: view, scan, with: route)
-            return session.handle.publish(session.id, options, head, body, checksKey: false)
+            return handle.publish(session, options, head, body, checksKey: false)
         }
-    }
-}
-
-extension QueueDeclaration {
-    package init(delayQueueOf vhost: String, on gateway: GatewayLoop) {
-        let size = gateway.configuration.queueDefaults.groupSize
-        self.init(delayQueueOf: vhost, placement: gateway.declarer.placeQuorumQueue(size: size, isBalanced: false))
     }
 }

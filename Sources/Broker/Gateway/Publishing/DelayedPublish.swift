@@ -15,27 +15,17 @@ struct DelayedPublish {
         case delayed(DelayedCopy, targets: [GroupID])
     }
 
-    private let publisher: Publisher
-    private let routing: Routing
-    private let route: DelayedRoute
-
-    init?(_ publisher: Publisher, _ routing: Routing, _ extraKeys: [Bytes], _ properties: () -> BasicProperties?) {
-        let id = publisher.publish.options.isLinked ? nil : publisher.publish.options.publishingID
-        let route = DelayedRoute(routing, id: id, on: publisher.gateway) { exchange, decisions in
-            let key = publisher.head.withParts { _, key, _ in Bytes(copying: key) }
-            return publisher.gateway.routeInternally(
-                to: exchange, in: publisher.connection.vhost, key: key, otherKeys: extraKeys, keeping: decisions,
-                properties: { properties() ?? BasicProperties() })
-        }
-        guard let route else { return nil }
-        (self.publisher, self.routing, self.route) = (publisher, routing, route)
-    }
+    let gateway: GatewayContext
+    let vhost: String
+    let state: PublishState
+    let routing: Routing
+    let route: DelayedRoute
 
     /// - Parameter isLast: the message is not routed again, even if it has no target.
     func decide(isLast: Bool) -> Decision {
-        guard publisher.publish.options.delay != nil else { return .notDelayed }
-        let (topology, vhost) = (publisher.gateway.node.topology, publisher.connection.vhost)
-        let isReturned = publisher.publish.mandatory && routing.queues.isEmpty && routing.bridgeSubscribers != .present
+        guard state.options.delay != nil else { return .notDelayed }
+        let topology = gateway.node.topology
+        let isReturned = state.mandatory && routing.queues.isEmpty && routing.bridgeSubscribers != .present
         func keepsReturnedMessages(_ exchange: String) -> Bool {
             topology.exchange(exchange, vhost: vhost)?.arguments["x-delayed-keep-returned"]?.flag != false
         }
@@ -51,8 +41,8 @@ struct DelayedPublish {
     /// Logs the first message of a delayed exchange that is both returned and kept. A publisher that repeats returned
     /// messages duplicates them.
     private func logKeptReturn(by exchange: String, in vhost: String) {
-        guard publisher.gateway.connectionCount.isFirstKeptReturn(by: exchange, in: vhost) else { return }
-        publisher.gateway.logger.warning(
+        guard gateway.connectionCount.isFirstKeptReturn(by: exchange, in: vhost) else { return }
+        gateway.logger.warning(
             """
             a returned message is kept for queues that are bound later, so publishing it again duplicates it; \
             to keep none, delete the exchange and declare it with x-delayed-keep-returned: false

@@ -16,7 +16,7 @@ final class Distribution {
     }
 
     /// Messages that go to one queue together.
-    fileprivate struct Batch {
+    private struct Batch {
         let part: HeldPublishes.QueuePart
         var positions: [Int] = []
         var bytes = 0
@@ -24,14 +24,14 @@ final class Distribution {
         var endsTransactionPart = false
     }
 
-    fileprivate let messages: [HeldPublishes.Message]
+    private let messages: [HeldPublishes.Message]
     private let parts: [HeldPublishes.QueuePart]
     /// Settles the transaction's acknowledgements, within the last batch.
-    fileprivate let settle: (() -> Void)?
+    private let settle: (() -> Void)?
     /// The number of messages that have been assigned publish numbers. The numbers are consecutive.
-    fileprivate var numberedCount = 0
+    private var numberedCount = 0
     /// The publish number of the first message; 0 if publishes are not confirmed.
-    fileprivate var firstTag: UInt64 = 0
+    private var firstTag: UInt64 = 0
     private var next = Cursor()
 
     init(_ held: HeldPublishes, settle: (() -> Void)? = nil) {
@@ -41,9 +41,9 @@ final class Distribution {
         self.settle = settle
     }
 
-    fileprivate var isComplete: Bool { numberedCount == messages.count && next.part == parts.count }
+    var isComplete: Bool { numberedCount == messages.count && next.part == parts.count }
 
-    fileprivate func takeBatch() -> Batch {
+    private func takeBatch() -> Batch {
         precondition(numberedCount == messages.count && next.part < parts.count)
         var batch = Batch(part: parts[next.part], beginsTransactionPart: next.run == 0 && next.offset == 0)
         while next.run < batch.part.runs.count {
@@ -64,71 +64,27 @@ final class Distribution {
         batch.endsTransactionPart = true
         return batch
     }
-}
 
-extension Publisher {
-    /// Stores a message that has several targets. Starts a `Distribution` instead if the copies would exceed the work
-    /// budget or the event loop's memory budget.
-    func fanOut(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
-        let size = head.count + body.count
-        let bytes = size * targets.count
-        let work = PublishWorkBudget.copy(of: size) * targets.count
-        guard work <= PublishWorkBudget.limit,
-            bytes < LargeBodies.minSize || gateway.largeBodies.hasCapacity(forCopies: bytes)
-        else {
-            precondition(held.messages.isEmpty && flowControl.distribution == nil, "one message at a time")
-            _ = held.append(publish, head, body, to: targets)
-            flowControl.distribution = Distribution(held)
-            return
-        }
-        gateway.flushing.workBudget.charge(work)
-        // `QueueSession.publish` accounts for large bodies immediately.
-        if body.count < LargeBodies.minSize { gateway.largeBodies.unflushed += bytes }
-        store(targets, body)
+    func advance(_ publisher: Publisher) {
+        if numberedCount < messages.count { numberNext(publisher) } else { send(takeBatch(), from: publisher) }
     }
 
-    /// Continues the current distribution until it completes, the work budget is spent or memory runs short.
-    func distribute() {
-        // The channel may end during a step, and the publisher's reference to it is unowned.
-        withExtendedLifetime(channel) {
-            while let distribution = flowControl.distribution {
-                if distribution.isComplete {
-                    flowControl.distribution = nil
-                    releaseHeld()
-                    releaseMemory()
-                } else if gateway.flushing.workBudget.isSpent || !mayContinue() {
-                    return
-                } else if distribution.numberedCount < distribution.messages.count {
-                    numberNext(of: distribution)
-                } else {
-                    send(distribution.takeBatch(), of: distribution)
-                }
-            }
-        }
-    }
-
-    private func restore(_ message: HeldPublishes.Message) {
-        publish = message.state
-        head.restore(message.head, addressEnd: message.addressEnd)
-        gateway.flushing.workBudget.charge(PublishWorkBudget.copy(of: message.size))
-    }
-
-    private func numberNext(of distribution: Distribution) {
-        let message = distribution.messages[distribution.numberedCount]
-        restore(message)
-        let tag = nextTag(targets: message.targetCount)
-        if distribution.numberedCount == 0 { distribution.firstTag = tag }
-        precondition(tag == 0 || tag == distribution.firstTag + UInt64(distribution.numberedCount))
-        distribution.numberedCount += 1
+    private func numberNext(_ publisher: Publisher) {
+        let message = messages[numberedCount]
+        publisher.message.restore(message)
+        let tag = publisher.confirms.nextTag(for: publisher.message, targets: message.targetCount)
+        if numberedCount == 0 { firstTag = tag }
+        precondition(tag == 0 || tag == firstTag + UInt64(numberedCount))
+        numberedCount += 1
         message.body.withUnsafeBytes { body in
-            if message.targetCount == 0 || publish.delayedCopy?.isAlsoReturned == true { returnOrDrop(body) }
-            if let requester = message.requester { reply(body, to: requester, tag: tag) }
-            if message.reachesBridge { publishToBridge(body, tag: tag, isOnlyTarget: message.targetCount == 1) }
+            if message.targetCount == 0 || message.state.delayedCopy?.isAlsoReturned == true { publisher.returnOrDrop(body) }
+            if let requester = message.requester { publisher.reply(body, to: requester, tag: tag) }
+            if message.reachesBridge { publisher.publishToBridge(body, tag: tag, isOnlyTarget: message.targetCount == 1) }
         }
-        if publish.trace != nil { channel.trackTrace([], tag: tag) }
+        if message.state.trace != nil { publisher.channel.trackTrace([], tag: tag) }
     }
 
-    private func send(_ batch: Distribution.Batch, of distribution: Distribution) {
+    private func send(_ batch: Batch, from publisher: Publisher) {
         let session = currentSession(batch.part.session)
         let settlements = batch.endsTransactionPart ? batch.part.settlements : 0
         let (isAnnounced, isStaged) = (batch.part.isAnnounced, batch.part.isStaged)
@@ -139,36 +95,30 @@ extension Publisher {
                 commands: batch.positions.count + settlements + (isAnnounced ? 1 : 0),
                 bytes: batch.beginsTransactionPart && batch.endsTransactionPart ? batch.part.bytes : batch.bytes)
         }
-        if isAnnounced { announceTransactionPart(batch, of: distribution, in: session) }
+        if isAnnounced { announceTransactionPart(batch, in: session) }
         for position in batch.positions {
-            let message = distribution.messages[position]
-            restore(message)
-            publish.unleasedRoute = nil
-            let tag = distribution.firstTag == 0 ? 0 : distribution.firstTag + UInt64(position)
-            publish.options.isInTransaction = isAnnounced || isStaged
-            publish.options.isStaged = isStaged
-            message.body.withUnsafeBytes { session.publish(self, $0, tag: tag) }
-            if let trace = publish.trace { session.handle.trackTrace(trace) }
+            let message = messages[position]
+            publisher.message.restore(message)
+            publisher.message.join(batch.part)
+            let tag = firstTag == 0 ? 0 : firstTag + UInt64(position)
+            message.body.withUnsafeBytes { session.publish(publisher, $0, tag: tag) }
+            if let trace = message.state.trace { session.handle.trackTrace(trace) }
         }
-        if distribution.isComplete, let settle = distribution.settle {
+        if isComplete, let settle {
             if isStaged && settlements > 0 { session.stageSettlements() }
             settle()
         }
         if isStaged && batch.endsTransactionPart { session.commitStaged(messages: batch.part.messageCount) }
         session.endGroup()
         session.handle.updateUnansweredBytes()
-        gateway.flushing.workBudget.charge(PublishWorkBudget.batch)
-        if gateway.largeBodies.isFull { noteOverBudget(batch.bytes, at: session) }
+        publisher.gateway.flushing.workBudget.charge(PublishWorkBudget.batch)
+        if publisher.gateway.largeBodies.isFull { publisher.pacer.noteOverBudget(batch.bytes, at: session) }
     }
 
-    private func announceTransactionPart(
-        _ batch: Distribution.Batch, of distribution: Distribution, in session: QueueSession
-    ) {
+    private func announceTransactionPart(_ batch: Batch, in session: QueueSession) {
         guard batch.beginsTransactionPart else { return session.continueTransactionPart() }
         let rule = session.handle.workQueue?.jobRule
-        let remainingMessages = batch.part.runs.joined().dropFirst(batch.positions.count).map {
-            distribution.messages[$0]
-        }
+        let remainingMessages = batch.part.runs.joined().dropFirst(batch.positions.count).map { messages[$0] }
         let immediateMessages = remainingMessages.filter { message in
             message.state.options.delay == nil && message.state.options.publishingID == nil
                 && message.head.withUnsafeBytes { head in
@@ -182,8 +132,8 @@ extension Publisher {
     /// Returns the session to use now. If the queue ended the idle session while the message waited, that session would
     /// treat the queue as deleted.
     private func currentSession(_ session: QueueSession) -> QueueSession {
-        let group = session.handle.group
-        guard channel.sessions[group] !== session, gateway.node.topology.queue(group: group) != nil else {
+        let (group, channel) = (session.handle.group, session.channel)
+        guard channel.sessions[group] !== session, channel.gateway.node.topology.queue(group: group) != nil else {
             return session
         }
         return channel.session(for: group)

@@ -3,35 +3,6 @@ import AMQP10
 package import Primitives
 package import Topology
 
-/// Where the topology sends one message.
-package struct Routing {
-    let exchange: ExchangeRef
-    /// The exchange's stored name, without any line breaks that the publisher included.
-    let exchangeName: String
-    /// The target queues, without duplicates.
-    package let queues: [GroupID]
-    /// The queues that the bindings lead to, before their selectors are applied.
-    let matches: [GroupID]
-    /// The queues that store the message for recent-history exchanges. They do not make the message routable.
-    let historyQueues: [GroupID]
-    /// See `RouteBuffer`.
-    let delayedExchanges: [String]
-    let decisions: [RouteDecision]
-    let hasUsedAlternate: Bool
-    let bridgeSubscribers: BridgeSubscribers
-    let reachesBridgedExchange: Bool
-    let dependsOnHeaders: Bool
-    /// Whether every message with the same exchange and routing key has these targets until the topology changes.
-    package let isCacheable: Bool
-    /// Whether neither the targets nor the permission depend on the routing key.
-    let ignoresKey: Bool
-    /// The cost of routing, in the units of `PublishWorkBudget`.
-    let work: Int
-
-    /// Whether the `TopicBridge` may have MQTT subscribers for the message.
-    var reachesBridge: Bool { bridgeSubscribers != .absent }
-}
-
 extension GatewayLoop {
     /// Resolves an exchange and routes a message through it, by this loop's replica of the metadata.
     ///
@@ -106,7 +77,7 @@ extension GatewayLoop {
         let isFiltered = !name.isEmpty && metadataWork.filters.hasFilter(queues, self)
         var work = PublishWorkBudget.routing + buffer.work
         if isFiltered {
-            work += metadataWork.filters.apply(to: &queues, from: access?.connection, logger: logger) {
+            work += metadataWork.filters.apply(to: &queues, from: access?.connection.map { ($0.owner, $0.containerID) }, logger: logger) {
                 amqp10.map { SelectorFields(sections: $0) } ?? SelectorFields(properties() ?? BasicProperties())
             }
         }
@@ -121,23 +92,6 @@ extension GatewayLoop {
             dependsOnHeaders: buffer.dependsOnHeaders,
             isCacheable: !buffer.dependsOnHeaders && otherKeys.isEmpty && !asksBridge && !buffer.dependsOnBridge
                 && !isFiltered, ignoresKey: ignoresKey, work: work)
-    }
-
-    /// Makes all publishers route their next messages again.
-    package func invalidateRoutes() { freshness.topologyGeneration += 1 }
-
-    /// Invalidates the cached routes soon after a login backend's answer expires, because they may depend on it.
-    func refreshRoutes(at expiry: Instant) {
-        // Rounding up lets any number of answers share a few timers.
-        let step = Authorization.recheckInterval.nanoseconds
-        let time = Instant(nanoseconds: (expiry.nanoseconds / step + 1) * step)
-        guard flushing.routeRefreshes.insert(time).inserted else { return }
-        node.schedule(after: max(max(time, now) - now, .milliseconds(100))) { [weak self] in
-            guard let self else { return }
-            flushing.routeRefreshes.remove(time)
-            // Checks use `now`, which can lag behind a timer. An early refresh would cache the route indefinitely.
-            if now >= time { invalidateRoutes() } else { refreshRoutes(at: expiry) }
-        }
     }
 
     /// Routes a message that the broker itself publishes.

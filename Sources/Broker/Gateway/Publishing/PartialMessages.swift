@@ -23,12 +23,12 @@ package struct PartialMessages {
         bytes += count
         guard bytes >= LargeBodies.minSize else { return }
         let reservedByOtherChannels = channel.connection.reservedBytes - publisher.reservation.reserved
-        if bytes > reservedByOtherChannels { publisher.reserve(received: bytes - reservedByOtherChannels, of: limit) }
+        if bytes > reservedByOtherChannels { publisher.reservation.reserve(received: bytes - reservedByOtherChannels, of: limit) }
     }
 
     /// Stops counting a message that is complete or was abandoned.
     package mutating func remove(_ size: Int, on channel: GatewayChannel) {
         bytes -= size
-        channel.publisher.releaseMemory()
+        channel.publisher.reservation.release()
     }
 }

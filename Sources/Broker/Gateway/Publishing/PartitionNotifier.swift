@@ -36,7 +36,7 @@ struct PartitionNotifier {
         }
         for connection in connections.sorted(by: { $0.id < $1.id }) {
             let channels = connection.channels.values
-            let confirms = channels.reduce(0) { $0 &+ $1.publisher.ledger.confirmedCount }
+            let confirms = channels.reduce(0) { $0 &+ $1.publisher.confirms.ledger.confirmedCount }
             let isWaiting = channels.contains { $0.publisher.waits(forAnyOf: unreachableQueues) }
             guard isWaiting, var wait = previousWaits[connection.id], wait.confirms == confirms else {
                 if previousWaits[connection.id]?.isAnnounced == true { connection.adapter?.alarmChanged(to: nil) }
@@ -57,8 +57,8 @@ extension QueueHandle {
     /// Whether commands are waiting for a leader that may be on a node that only this node cannot reach.
     fileprivate var hasUnreachableLeader: Bool {
         guard client.needsTick else { return false }
-        if client.isAttached, let leader = client.leader, gateway.lease.state(of: leader) == .serving { return false }
-        return gateway.node.topology.queue(group: group)?.members.contains { gateway.lease.state(of: $0) == .cutOff }
+        if client.isAttached, let leader = client.leader, gateway.leaseStatus.state(of: leader) == .serving { return false }
+        return gateway.node.topology.queue(group: group)?.members.contains { gateway.leaseStatus.state(of: $0) == .cutOff }
             ?? false
     }
 }
@@ -68,7 +68,7 @@ extension Publisher {
     fileprivate func waits(forAnyOf queues: Set<GroupID>) -> Bool {
         channel.sessions.contains { group, session in
             queues.contains(group) && session.handle.client.unanswered(session.id) > 0
-                && (unconfirmed > 0 || session.handle.waiters.contains { $0 === self })
+                && (confirms.unconfirmed > 0 || congestion.isBlocked(on: session.handle))
         }
     }
 }

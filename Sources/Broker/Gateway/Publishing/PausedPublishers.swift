@@ -6,12 +6,12 @@ final class PausedPublishers {
     private static let resumeDelay = Interval.microseconds(200)
 
     private unowned let gateway: GatewayLoop
-    private var publishers: [Publisher] = []
+    private var publishers: [PublishPacer] = []
     private var isResumptionScheduled = false
 
     init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
-    func append(_ publisher: Publisher) {
+    func append(_ publisher: PublishPacer) {
         publishers.append(publisher)
         gateway.requestFlush()
     }
@@ -37,7 +37,7 @@ final class PausedPublishers {
         gateway.flushing.workBudget.renew()
         let paused = publishers
         publishers = []
-        var skipped: [Publisher] = []
+        var skipped: [PublishPacer] = []
         for publisher in paused where publisher.isWaiting {
             if gateway.flushing.workBudget.isSpent || !publisher.mayContinue() {
                 skipped.append(publisher)

@@ -2,7 +2,7 @@ import AMQP
 
 // Messages of every protocol are stored with AMQP 0-9-1 properties. Properties that cannot be parsed are refused.
 extension PropertyScan {
-    init(checking raw: UnsafeRawBufferPointer) throws(Refusal) {
+    package init(checking raw: UnsafeRawBufferPointer) throws(Refusal) {
         do { try self.init(raw) } catch { throw .malformed(error.text) }
     }
 
@@ -10,13 +10,13 @@ extension PropertyScan {
         do { return try headerTable(in: raw) } catch { throw .malformed(error.text) }
     }
 
-    func checkedExpiration(in raw: UnsafeRawBufferPointer) throws(Refusal) -> UInt64? {
+    package func checkedExpiration(in raw: UnsafeRawBufferPointer) throws(Refusal) -> UInt64? {
         do { return try expirationMilliseconds(in: raw) } catch { throw .invalid(error.text) }
     }
 }
 
 extension BasicProperties {
-    init(checking raw: UnsafeRawBufferPointer) throws(Refusal) {
+    package init(checking raw: UnsafeRawBufferPointer) throws(Refusal) {
         do { try self.init(decoding: raw) } catch { throw .malformed(error.text) }
     }
 }

@@ -9,6 +9,8 @@ import Topology
 ///
 /// Routing removes the queues that exclude a message, so such a message is never stored for them.
 final class SubscriptionFilters {
+    typealias Sender = (owner: ConnectionOwner, containerID: String?)
+
     private final class Filter {
         let queue: QueueRecord
         let selector: MessageSelector?
@@ -23,7 +25,7 @@ final class SubscriptionFilters {
             if selector == nil && excludedClient == nil { return nil }
         }
 
-        func excludes(_ publisher: GatewayConnection?) -> Bool {
+        func excludes(_ publisher: Sender?) -> Bool {
             guard let excludedClient, let publisher else { return false }
             return queue.exclusiveOwner.map { $0 == publisher.owner } ?? (publisher.containerID == excludedClient)
         }
@@ -66,7 +68,7 @@ final class SubscriptionFilters {
     }
 
     @inline(never)
-    private func examine(_ queues: [GroupID], _ gateway: GatewayLoop) {
+    private func examine(_ queues: [GroupID], _ gateway: GatewayContext) {
         for group in queues where group.rawValue > examinedThrough && !examinedQueues.contains(group) {
             let topology = gateway.node.topology
             guard topology.groupCount > Self.scanLimit else {
@@ -81,7 +83,7 @@ final class SubscriptionFilters {
 
     /// Whether any of the queues, which are in ascending order, has a filter.
     @inline(__always)
-    func hasFilter(_ queues: [GroupID], _ gateway: GatewayLoop) -> Bool {
+    func hasFilter(_ queues: [GroupID], _ gateway: GatewayContext) -> Bool {
         if let newest = queues.last, newest.rawValue > examinedThrough { examine(queues, gateway) }
         return !filters.isEmpty && queues.contains { filters[$0] != nil }
     }
@@ -93,7 +95,7 @@ final class SubscriptionFilters {
     /// - Returns: the work done, in the units of `PublishWorkBudget`.
     @inline(never)
     func apply(
-        to queues: inout [GroupID], from publisher: GatewayConnection?, logger: Logger, fields: () -> SelectorFields
+        to queues: inout [GroupID], from publisher: Sender?, logger: Logger, fields: () -> SelectorFields
     ) -> Int {
         let selectorCount = queues.count { filters[$0]?.selector != nil }
         let stepQuota = min(MessageSelector.stepLimit, max(Self.minSteps, Self.totalSteps / max(1, selectorCount)))

@@ -1,15 +1,7 @@
 package import AMQP
 package import Messages
-import Primitives
+package import Primitives
 package import Topology
-
-/// Whether a routing key has MQTT subscribers on the `TopicBridge`.
-package enum BridgeSubscribers {
-    case absent, present
-    /// The message goes to the bridge, but is otherwise routed as if it had no subscribers. It also goes to the
-    /// alternate exchange, and waits for current metadata if it matches no queue.
-    case unknown
-}
 
 /// Connects one exchange of each virtual host to MQTT subscribers, which have no queue and no binding.
 ///
@@ -42,43 +34,13 @@ package protocol TopicBridge: AnyObject, SendableMetatype {
 }
 
 extension GatewayLoop {
-    func publishToBridge(
+    package func publishToBridge(
         _ envelope: Bytes, in vhost: String, from connection: GatewayConnection?, offer: BridgeOffer? = nil,
         done: ((PublishOutcome) -> Void)?
     ) {
         envelope.withUnsafeBytes { bytes in
             guard let bridge, let message = try? MessageView(bytes) else { return done?(.unroutable) ?? () }
             message.withAMQP091 { bridge.publish($0, in: vhost, from: connection, offer: offer, done: done) }
-        }
-    }
-}
-
-extension Publisher {
-    /// Passes the current message to the bridge, which counts as one of its targets.
-    ///
-    /// - Parameter isOnlyTarget: if true, a mandatory message is returned if it has no subscriber.
-    func publishToBridge(_ body: UnsafeRawBufferPointer, tag: UInt64, isOnlyTarget: Bool) {
-        let envelope = head.message(body: body)
-        let returnable = publish.mandatory && isOnlyTarget ? envelope : nil
-        guard tag != 0 || returnable != nil else {
-            return gateway.publishToBridge(envelope, in: connection.vhost, from: connection, done: nil)
-        }
-        let bodyStart = envelope.count - body.count
-        let addressEnd = head.addressEnd
-        gateway.publishToBridge(envelope, in: connection.vhost, from: connection) { [self, channel] outcome in
-            guard !channel.hasEnded else { return }
-            if outcome == .unroutable, let returnable {
-                var head = EnvelopeHead()
-                head.restore(returnable[0..<bodyStart], addressEnd: addressEnd)
-                channel.unattributedTraffic.returned &+= 1
-                returnable[bodyStart..<returnable.count].withUnsafeBytes { channel.adapter?.returned(head, $0) }
-            }
-            guard tag != 0 else { return }
-            if case .refused(let reason) = outcome {
-                refuse(tag...tag, reason)
-            } else {
-                confirm(tag...tag, isStored: outcome == .stored)
-            }
         }
     }
 }

@@ -1,12 +1,12 @@
-import QueueClient
-import QuorumQueue
+package import QueueClient
+package import QuorumQueue
 
 /// Sends a batch of commands in a session of their own, for a caller without a channel.
-final class BatchSession: QueueSessionDelegate {
-    enum Goal { case allApplied, allOutcomes }
+package final class BatchSession: QueueSessionDelegate {
+    package enum Goal { case allApplied, allOutcomes }
 
     /// Nil unless the session has ended before it reached its goal.
-    private(set) var end: SessionEnd?
+    package private(set) var end: SessionEnd?
 
     private let handle: QueueHandle
     private let id: SessionID
@@ -25,7 +25,7 @@ final class BatchSession: QueueSessionDelegate {
     /// - Parameters:
     ///   - isAwaited: once it is false, unsent commands are withdrawn, and `answer` is not called.
     ///   - send: submits at least one command to the queue client, and returns the sequence numbers.
-    static func run(
+    package static func run(
         at handle: QueueHandle, until goal: Goal, while isAwaited: (() -> Bool)? = nil,
         send: (SessionID) -> [UInt64], answer: @escaping (BatchSession) -> Void
     ) {
@@ -40,10 +40,10 @@ final class BatchSession: QueueSessionDelegate {
     }
 
     /// The outcomes in command order; nil if the session ended early. A plain success has no outcome.
-    var outcomes: [Outcome]? { end == nil ? outcomesBySequence.sorted { $0.key < $1.key }.map(\.value) : nil }
+    package var outcomes: [Outcome]? { end == nil ? outcomesBySequence.sorted { $0.key < $1.key }.map(\.value) : nil }
 
     /// Whether each of the commands that are known to be applied was accepted.
-    var acceptances: [Bool] {
+    package var acceptances: [Bool] {
         sequences.prefix { $0 != 0 && $0 <= lastApplied }.map {
             if case .rejected? = outcomesBySequence[$0] { false } else { true }
         }
@@ -55,22 +55,22 @@ final class BatchSession: QueueSessionDelegate {
         answer.take()?(self)
     }
 
-    func applied(through: UInt64) {
+    package func applied(through: UInt64) {
         lastApplied = through
         if goal == .allApplied && through >= sequences.last ?? 0 { finish(nil) }
     }
 
-    func outcome(_ outcome: Outcome, of sequence: UInt64) {
+    package func outcome(_ outcome: Outcome, of sequence: UInt64) {
         outcomesBySequence[sequence] = outcome
         if goal == .allOutcomes && outcomesBySequence.count == sequences.count { finish(nil) }
     }
 
-    func ended(_ end: SessionEnd) { finish(end) }
+    package func ended(_ end: SessionEnd) { finish(end) }
 }
 
 extension QueueHandle {
     /// Runs one command that has an outcome. The answer is nil if that is unknown.
-    func ask(
+    package func ask(
         while isAwaited: @escaping () -> Bool, _ command: (inout QueueClient, SessionID) -> UInt64,
         _ answer: @escaping (Outcome?) -> Void
     ) {

@@ -35,14 +35,3 @@ package struct IgnoredSettings {
         }
     }
 }
-
-extension GatewayConnection {
-    /// Counts a message whose delay header has no effect. Logs a warning whenever the count is a power of two.
-    @inline(never)
-    package func noteIgnoredDelay() {
-        gateway.statistics.ignoredDelays += 1
-        guard gateway.statistics.ignoredDelays.nonzeroBitCount == 1 else { return }
-        let rule = "x-opt-delivery-time takes milliseconds since 1970, and x-delay milliseconds, but not over MQTT"
-        log("a message is not delayed: \(rule)", level: .warning)
-    }
-}

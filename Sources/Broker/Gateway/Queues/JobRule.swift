@@ -1,10 +1,10 @@
 import Messages
-import Primitives
+package import Primitives
 package import QuorumQueue
 package import Topology
 
 /// Derives the `JobHeader` (deduplication key and action) of a message from its queue's deduplication settings.
-struct JobRule {
+package struct JobRule {
     private let settings: Deduplication
     private let source: GroupKeySource
     private let seed: UInt64
@@ -21,7 +21,7 @@ struct JobRule {
     }
 
     /// The header for a client's message; nil if it has no key.
-    func header(publishing head: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer) -> JobHeader? {
+    package func header(publishing head: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer) -> JobHeader? {
         guard let view = try? MessageView(head),
             let marks = DeduplicationHeaders(view, body: body, key: source, seed: seed)
         else {
@@ -31,7 +31,7 @@ struct JobRule {
     }
 
     /// The header for a message that is moved, imported or restored. Dead letters and cancellations get no key.
-    func header(copying envelope: UnsafeRawBufferPointer, _ action: JobHeader.Action) -> JobHeader? {
+    package func header(copying envelope: UnsafeRawBufferPointer, _ action: JobHeader.Action) -> JobHeader? {
         guard let view = try? MessageView(envelope), view.deaths == 0,
             let marks = DeduplicationHeaders(view, body: view.body, key: source, seed: seed), !marks.cancels
         else { return nil }
@@ -61,5 +61,5 @@ extension JobKey {
 }
 
 extension Topology {
-    func replacesJobs(in group: GroupID) -> Bool { queue(group: group).map { deduplication(of: $0).replaces } ?? false }
+    package func replacesJobs(in group: GroupID) -> Bool { queue(group: group).map { deduplication(of: $0).replaces } ?? false }
 }

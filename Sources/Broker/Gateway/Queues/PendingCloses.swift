@@ -35,7 +35,7 @@ final class PendingCloses {
 
     init(_ handle: QueueHandle) { self.handle = handle }
 
-    private var gateway: GatewayLoop { handle.gateway }
+    private var gateway: GatewayContext { handle.gateway }
 
     /// Calls `done` when the queue client's commands so far have reached the goal, or after the timeout.
     func wait(until goal: Goal, _ done: @escaping () -> Void) {

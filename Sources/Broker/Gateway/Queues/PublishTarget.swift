@@ -1,22 +1,22 @@
-import Messages
-import Primitives
+package import Messages
+package import Primitives
 import QueueClient
-import QuorumQueue
+package import QuorumQueue
 
 /// The broker's own publishing sessions, one for each target queue. Idle sessions are closed.
-final class PublishTargets {
-    static let idleLimit = Interval.seconds(10)
+package final class PublishTargets {
+    package static let idleLimit = Interval.seconds(10)
 
     fileprivate var targets: [GroupID: PublishTarget] = [:]
 
     /// Whether a message for a node-local queue on an unreachable node counts as stored once a `SpoolWriter` has it.
     fileprivate let spoolsForUnreachableNodes: Bool
 
-    init(spoolsForUnreachableNodes: Bool = false) { self.spoolsForUnreachableNodes = spoolsForUnreachableNodes }
+    package init(spoolsForUnreachableNodes: Bool = false) { self.spoolsForUnreachableNodes = spoolsForUnreachableNodes }
 
-    var isEmpty: Bool { targets.isEmpty }
+    package var isEmpty: Bool { targets.isEmpty }
 
-    func target(_ group: GroupID, _ gateway: GatewayLoop) -> PublishTarget {
+    package func target(_ group: GroupID, _ gateway: GatewayContext) -> PublishTarget {
         if let existing = targets[group] { return existing }
         let handle = gateway.queues.handle(for: group)
         let target = handle.open { PublishTarget(handle, $0, among: self) }
@@ -26,7 +26,7 @@ final class PublishTargets {
 
     func hasUnconfirmed(_ group: GroupID) -> Bool { targets[group]?.unconfirmed.isEmpty == false }
 
-    func endIdle(now: Instant) {
+    package func endIdle(now: Instant) {
         for (group, target) in targets.filter({ $0.value.isIdle(now) }).sorted(by: { $0.key < $1.key }) {
             targets[group] = nil
             target.handle.close(target.session)
@@ -35,7 +35,7 @@ final class PublishTargets {
 }
 
 /// The broker's own session at a queue that it publishes to.
-final class PublishTarget: QueueSessionDelegate {
+package final class PublishTarget: QueueSessionDelegate {
     fileprivate struct Publish {
         var sequence: UInt64
         var outcome = PublishOutcome.stored
@@ -61,18 +61,18 @@ final class PublishTarget: QueueSessionDelegate {
     }
 
     /// Whether the queue client has too many unanswered commands to accept more messages.
-    var isBlocked: Bool { handle.client.isBlocked }
+    package var isBlocked: Bool { handle.client.isBlocked }
     var isTemporary: Bool { handle.isTemporary }
 
-    var hasReachableLeader: Bool { handle.client.leader.map { handle.gateway.node.isUp($0) } ?? false }
+    package var hasReachableLeader: Bool { handle.client.leader.map { handle.gateway.node.isUp($0) } ?? false }
 
     /// Whether the queue has refused a message whose callback has not been called yet.
-    var hasUnreportedRefusal: Bool { unconfirmed.first.map { $0.sequence <= lastRefusal } ?? false }
+    package var hasUnreportedRefusal: Bool { unconfirmed.first.map { $0.sequence <= lastRefusal } ?? false }
 
     /// - Parameter answer: called later with the outcome, unless this returns false.
     /// - Returns: false if the queue or the session is gone. The next message then opens a new session.
     @discardableResult
-    func publish(
+    package func publish(
         _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, _ options: PublishOptions = PublishOptions(),
         checksKey: Bool = false, floor: DeadLetterFloor? = nil, trace: String? = nil,
         _ answer: ((PublishOutcome) -> Void)? = nil
@@ -94,9 +94,9 @@ final class PublishTarget: QueueSessionDelegate {
         return true
     }
 
-    func closeGaps(_ settled: SettledDeadLetters) { handle.client.closeGaps(session, settled) }
+    package func closeGaps(_ settled: SettledDeadLetters) { handle.client.closeGaps(session, settled) }
 
-    func ownerBecameUnreachable() {
+    package func ownerBecameUnreachable() {
         guard pool.spoolsForUnreachableNodes, !unconfirmed.isEmpty else { return }
         handle.ownerMonitor?.whenSpooled(session) { [self] in applied(through: $0) }
     }
@@ -107,14 +107,14 @@ final class PublishTarget: QueueSessionDelegate {
 
     fileprivate func isIdle(_ now: Instant) -> Bool { unconfirmed.isEmpty && now - lastUse >= PublishTargets.idleLimit }
 
-    func applied(through: UInt64) {
+    package func applied(through: UInt64) {
         while let first = unconfirmed.first, first.sequence <= through {
             unconfirmed.popFirst()
             first.answer(first.outcome)
         }
     }
 
-    func outcome(_ outcome: Outcome, of sequence: UInt64) {
+    package func outcome(_ outcome: Outcome, of sequence: UInt64) {
         guard case .rejected(let reason) = outcome, reason != .deadLettered else { return }
         lastRefusal = sequence
         let index = (0..<unconfirmed.count).partitioningIndex { unconfirmed[$0].sequence >= sequence }
@@ -122,7 +122,7 @@ final class PublishTarget: QueueSessionDelegate {
         unconfirmed[index].outcome = .refused(reason == .full ? .queueFull : .unavailable)
     }
 
-    func ended(_ end: SessionEnd) {
+    package func ended(_ end: SessionEnd) {
         forget()
         if case .lost(let loss) = end { hasExpired = loss != .refused(.limit) }
         let reason: PublishOutcome.Reason = if case .queueGone = end { .queueDeleted } else { .unavailable }

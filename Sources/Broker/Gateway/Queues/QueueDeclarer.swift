@@ -138,7 +138,7 @@ package final class QueueDeclarer {
             gateway.planted(.placesOnAlarmedNodes) || !gateway.isMainLoop && gateway.planted(.keepsAlarmsOnMainLoop)
         let alarmed = ignoresAlarms ? [] : gateway.alarms.active.perNodeAlarms.keys.sorted()
         return EligibleNodes(
-            members, isUp: { $0 == node.nodeID || node.isUp($0) && gateway.lease.state(of: $0) == .serving },
+            members, isUp: { $0 == node.nodeID || node.isUp($0) && gateway.leaseStatus.state(of: $0) == .serving },
             alarmed: alarmed,
             in: node.topology,
             at: node.wallTime)
@@ -147,5 +147,12 @@ package final class QueueDeclarer {
     func reportIgnoredSettings(of queue: QueueRecord) {
         let warnings = IgnoredSettings.of(queue, in: node.topology, gateway.configuration)
         ignoredSettings.log(warnings, of: queue, to: gateway.logger)
+    }
+}
+
+extension QueueDeclaration {
+    package init(delayQueueOf vhost: String, on gateway: GatewayLoop) {
+        let size = gateway.configuration.queueDefaults.groupSize
+        self.init(delayQueueOf: vhost, placement: gateway.declarer.placeQuorumQueue(size: size, isBalanced: false))
     }
 }

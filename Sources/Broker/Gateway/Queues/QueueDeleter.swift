@@ -7,7 +7,7 @@ package import Topology
 /// be forwarded first.
 ///
 /// This is a view of the gateway, so that a deferred callback that captures it keeps the gateway alive.
-package struct QueueDeleter {
+package final class QueueDeleter {
     /// The longest time that a deletion waits for dead letters to be forwarded.
     package static let deadLetterTimeout = Interval.seconds(2)
     /// The timeout after a connection has closed. It is short because the client may redeclare its exclusive queues.
@@ -16,7 +16,11 @@ package struct QueueDeleter {
     /// How long a deletion with `ifEmpty` waits for consumers to settle their deliveries.
     private static let settlementTimeout = Interval.milliseconds(200)
 
-    let gateway: GatewayLoop
+    private unowned let gateway: GatewayContext
+    /// Required changes whose proposal failed and will be retried.
+    private var cleanups: [TopologyCommand] = []
+
+    init(_ gateway: GatewayContext) { self.gateway = gateway }
 
     private var node: any BrokerNode { gateway.node }
 
@@ -42,7 +46,7 @@ package struct QueueDeleter {
         _ record: QueueRecord, _ conditions: SealConditions, until end: Instant,
         while isAwaited: @escaping () -> Bool, _ answer: @escaping (Outcome?) -> Void
     ) {
-        gateway.queues.whenAnswered(by: record, while: isAwaited) {
+        gateway.queues.whenAnswered(by: record, while: isAwaited) { [self] in
             guard let handle = gateway.queues.existing(record.group) else { return answer(nil) }
             let mayWait = node.instant < end
             let awaitsDeadLetters = mayWait && !conditions.contains(.ifEmpty)
@@ -52,7 +56,7 @@ package struct QueueDeleter {
             {
                 sealConditions.insert(.ignoringUnroutable)
             }
-            handle.ask(while: isAwaited, { $0.seal($1, sealConditions) }) { outcome in
+            handle.ask(while: isAwaited, { $0.seal($1, sealConditions) }) { [self] outcome in
                 switch outcome {
                 case nil where node.topology.queue(group: record.group) != nil:
                     // The queue exists but the session was lost, so the outcome is unknown. Retry.
@@ -60,7 +64,7 @@ package struct QueueDeleter {
                 case .inUse(ready: 0, let heldCount, consumers: 0)? where mayWait && heldCount > 0: break
                 default: return answer(outcome)
                 }
-                node.schedule(after: Self.retryPause) {
+                node.schedule(after: Self.retryPause) { [self] in
                     seal(record, conditions, until: end, while: isAwaited, answer)
                 }
             }
@@ -98,8 +102,8 @@ package struct QueueDeleter {
     /// Deletes a closed connection's exclusive queues. `completion` runs when they are deleted or a retry is queued.
     func connectionGone(_ owner: ConnectionOwner, completion: @escaping () -> Void) {
         let queues = node.topology.exclusiveQueues(of: owner)
-        afterDeadLetters(queues, within: Self.shortDeadLetterTimeout) {
-            deleteInBatches(queues[...]) { cleanUp(.connectionClosed(owner), completion: completion) }
+        afterDeadLetters(queues, within: Self.shortDeadLetterTimeout) { [self] in
+            deleteInBatches(queues[...]) { [self] in cleanUp(.connectionClosed(owner), completion: completion) }
         }
     }
 
@@ -113,7 +117,7 @@ package struct QueueDeleter {
         var unanswered = Self.deletionBatchSize
         var hasFailed = false
         for queue in queues.prefix(Self.deletionBatchSize) {
-            node.propose(.deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id)) { result in
+            node.propose(.deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id)) { [self] result in
                 precondition(unanswered > 0, "a proposal is answered once")
                 unanswered -= 1
                 if case .failure = result { hasFailed = true }
@@ -125,16 +129,13 @@ package struct QueueDeleter {
 
     /// Proposes a change, and queues it for a retry if it fails. `completion` runs after the first attempt.
     func cleanUp(_ command: TopologyCommand, completion: @escaping () -> Void = {}) {
-        node.propose(command) { result in
-            if case .failure = result { gateway.metadataWork.cleanups.append(command) }
+        node.propose(command) { [self] result in
+            if case .failure = result { cleanups.append(command) }
             completion()
         }
     }
 
     func retryCleanups() {
-        guard !gateway.metadataWork.cleanups.isEmpty else { return }
-        let commands = gateway.metadataWork.cleanups
-        gateway.metadataWork.cleanups.removeAll()
-        for command in commands { cleanUp(command) }
+        for command in exchange(&cleanups, with: []) { cleanUp(command) }
     }
 }

@@ -5,12 +5,12 @@ import QuorumQueue
 import Topology
 
 /// A queue's settings for message groups, delivery limits and deduplication, as far as the gateway needs them.
-final class WorkQueueTraits {
+package final class WorkQueueTraits {
     fileprivate let keySource: GroupKeySource?
     fileprivate let hasWideGroups: Bool
     /// Whether an unacknowledged message can keep the queue from delivering to other consumers.
     let mayBlockConsumers: Bool
-    let jobRule: JobRule?
+    package let jobRule: JobRule?
 
     /// Nil if the queue has none of these traits.
     init?(of queue: QueueRecord, in topology: Topology) {
@@ -27,7 +27,7 @@ final class WorkQueueTraits {
 
 extension QueueHandle {
     /// Cached; read from the metadata on first use after a change.
-    var workQueue: WorkQueueTraits? {
+    package var workQueue: WorkQueueTraits? {
         if mayBeWorkQueue && cachedWorkQueueTraits == nil, let record = gateway.node.topology.queue(group: group) {
             cachedWorkQueueTraits = WorkQueueTraits(of: record, in: gateway.node.topology)
             mayBeWorkQueue = cachedWorkQueueTraits != nil
@@ -79,7 +79,7 @@ extension QueueHandle {
 
     /// The `PublishOptions.group` of a message for this queue. `body` is nil if the envelope includes it.
     @inline(never)
-    func messageGroup(of envelope: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer? = nil) -> UInt32 {
+    package func messageGroup(of envelope: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer? = nil) -> UInt32 {
         guard let traits = workQueue, let source = traits.keySource else { return 0 }
         guard let view = try? MessageView(envelope),
             let hash = source.hash(of: view, body: body ?? view.body, seed: group.rawValue)

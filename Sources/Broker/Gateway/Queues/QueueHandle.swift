@@ -1,21 +1,28 @@
-import Primitives
-import QueueClient
-import QuorumQueue
+package import Primitives
+package import QueueClient
+package import QuorumQueue
 import StreamLog
 import Topology
 
+/// A publisher or a connection that waits for a congested queue.
+protocol QueueWaiter: AnyObject {
+    func queueStalled()
+    /// The queue has caught up, or is gone.
+    func stopWaiting(for handle: QueueHandle)
+}
+
 /// An event loop's access to one queue: the queue client and the delegates of its sessions.
-final class QueueHandle {
+package final class QueueHandle {
     private static let stallTime = Interval.milliseconds(200)
 
-    let group: GroupID
-    let gateway: GatewayLoop
-    var client: QueueClient
+    package let group: GroupID
+    package let gateway: GatewayContext
+    package var client: QueueClient
     /// Session delegates by session number, excluding sessions that are closing.
     private var delegates: [UInt64: any QueueSessionDelegate] = [:]
-    /// Whether the handle is in `FlushState.dirtyQueues`.
+    /// Whether the handle is in `QueueHandles.dirtyQueues`.
     var isDirty = false
-    /// Whether the handle is in `FlushState.deferredQueues`.
+    /// Whether the handle is in `QueueHandles.deferredQueues`.
     var isFlushDeferred = false
 
     /// False once `workQueue` is known to be nil, so that other queues test only this flag.
@@ -25,9 +32,9 @@ final class QueueHandle {
     private var countedBytes = 0
     var pendingTraces: [PendingTrace] = []
     /// Publishers that wait for the queue to catch up; see `Congestion`.
-    var waiters: [Publisher] = []
+    var waiters: [any QueueWaiter] = []
     /// Connections that are not read until the queue catches up, even if their channels close.
-    private var heldConnections: [GatewayConnection] = []
+    private var heldConnections: [any QueueWaiter] = []
     /// When a tick first saw publishers waiting for this queue.
     private var congestedSince: Instant?
     private(set) var isStalled = false
@@ -62,7 +69,7 @@ final class QueueHandle {
     /// The first offset, if the queue is a stream.
     private let initialOffset: UInt64?
 
-    init(group: GroupID, gateway: GatewayLoop, generation: UInt32) {
+    init(group: GroupID, gateway: GatewayContext, generation: UInt32) {
         self.group = group
         self.gateway = gateway
         let record = gateway.node.topology.queue(group: group)
@@ -75,7 +82,7 @@ final class QueueHandle {
 
     // MARK: Sessions
 
-    func open<Delegate: QueueSessionDelegate>(_ make: (SessionID) -> Delegate) -> Delegate {
+    package func open<Delegate: QueueSessionDelegate>(_ make: (SessionID) -> Delegate) -> Delegate {
         invariant(
             client.isGone || gateway.queues.byGroup[group] === self,
             "no session is opened on a dropped handle, which would get no events")
@@ -89,7 +96,7 @@ final class QueueHandle {
     }
 
     /// Closes a session after its pending commands. Its delegate receives no further events.
-    func close(_ session: SessionID) {
+    package func close(_ session: SessionID) {
         guard removeDelegate(of: session) else { return }
         client.closeSession(session)
         markDirty()
@@ -116,8 +123,8 @@ final class QueueHandle {
     func isOpen(_ session: SessionID) -> Bool { delegates[session.number] != nil }
 
     @inline(__always)
-    func markDirty() {
-        if !isDirty { gateway.scheduleFlush(self) }
+    package func markDirty() {
+        if !isDirty { gateway.queues.scheduleFlush(self) }
     }
 
     func updateUnansweredBytes() {
@@ -128,7 +135,7 @@ final class QueueHandle {
         countedBytes = bytes
     }
 
-    func forgetWaiter(_ publisher: Publisher) {
+    func forgetWaiter(_ publisher: any QueueWaiter) {
         waiters.removeAll { $0 === publisher }
         if waiters.isEmpty {
             congestedSince = nil
@@ -141,10 +148,11 @@ final class QueueHandle {
         client.unansweredBytes >= 3 * QueueClient.byteLimit || client.unansweredCommands >= 3 * QueueClient.commandLimit
     }
 
-    func pauseReading(of connection: GatewayConnection) {
-        guard heldConnections.last !== connection else { return }
+    /// Returns false if the connection was the last one to be held.
+    func hold(_ connection: any QueueWaiter) -> Bool {
+        guard heldConnections.last !== connection else { return false }
         heldConnections.append(connection)
-        connection.holdReading()
+        return true
     }
 
     /// Marks the queue as stalled after `stallTime` of congestion, so that the waiters' connections are read again.
@@ -156,7 +164,7 @@ final class QueueHandle {
             return
         }
         isStalled = now - since >= QueueHandle.stallTime
-        for publisher in waiters where isStalled { publisher.updateCongestion() }
+        for publisher in waiters where isStalled { publisher.queueStalled() }
     }
 
     /// Unblocks publishers if the queue has caught up or is gone. Call it when commands may have been answered.
@@ -166,15 +174,12 @@ final class QueueHandle {
     }
 
     private func releasePublishers() {
-        while let connection = heldConnections.popLast() {
-            connection.heldInput.bytesOverBudget = 0
-            connection.releaseReading()
-        }
+        while let connection = heldConnections.popLast() { connection.stopWaiting(for: self) }
         let unblocked = waiters
         waiters = []
         congestedSince = nil
         isStalled = false
-        for publisher in unblocked { publisher.unblock(from: self) }
+        for publisher in unblocked { publisher.stopWaiting(for: self) }
     }
 
     func checkOwnerReachability() {

@@ -1,19 +1,24 @@
 import NodeTypes
-import Primitives
+package import Primitives
 import QueueClient
 package import Topology
 
 /// An event loop's handles of the queues that its clients use. Keeps each handle's queue client pointed at the queue's
 /// leader, and drops idle handles.
 package final class QueueHandles {
-    private unowned let gateway: GatewayLoop
+    private unowned let gateway: GatewayContext
     private(set) var byGroup: [GroupID: QueueHandle] = [:]
+    private var dirtyQueues: [QueueHandle] = []
+    /// Queues whose commands wait until the peer link to the leader has drained, or the lease is renewed.
+    private var deferredQueues: [QueueHandle] = []
+    let spools = SpoolRounds()
+    private var spareMessages: [(NodeID, ClientMessage)] = []
     private var spareEvents: [QueueClientEvent] = []
     private var lateNodes: [NodeID] = []
     /// Increases whenever a node becomes late or goes down.
     private var failureCount: UInt64 = 0
 
-    init(_ gateway: GatewayLoop) { self.gateway = gateway }
+    init(_ gateway: GatewayContext) { self.gateway = gateway }
 
     private var node: any BrokerNode { gateway.node }
 
@@ -21,7 +26,7 @@ package final class QueueHandles {
         byGroup.values.filter(isIncluded).sorted { $0.group < $1.group }
     }
 
-    func handle(for group: GroupID) -> QueueHandle {
+    package func handle(for group: GroupID) -> QueueHandle {
         if let existingHandle = byGroup[group] { return existingHandle }
         let handle = QueueHandle(group: group, gateway: gateway, generation: gateway.nextClientGeneration())
         byGroup[group] = handle
@@ -72,7 +77,7 @@ package final class QueueHandles {
     }
 
     /// Returns a queue's handle; nil if the queue was deleted. Used for requests outside a client's channel.
-    func existing(_ group: GroupID) -> QueueHandle? {
+    package func existing(_ group: GroupID) -> QueueHandle? {
         node.topology.queue(group: group).map { _ in handle(for: group) }
     }
 
@@ -86,7 +91,7 @@ package final class QueueHandles {
     }
 
     /// Runs `action` once the queue responds, so that a command is not left pending after its caller stops waiting.
-    func whenAnswered(
+    package func whenAnswered(
         by record: QueueRecord, while isAwaited: @escaping () -> Bool, _ action: @escaping () -> Void
     ) {
         counts(of: record) { [gateway] answer in
@@ -116,6 +121,63 @@ package final class QueueHandles {
         }
         let voters = node.topology.queue(group: group)?.holders ?? []
         return voters.count(where: node.reaches) >= majority(of: voters.count)
+    }
+
+    // MARK: Flushing
+
+    var needsFlush: Bool { !dirtyQueues.isEmpty }
+
+    func flush(hasLease: Bool) {
+        var handles: [QueueHandle] = []
+        swap(&handles, &dirtyQueues)
+        var messages: [(NodeID, ClientMessage)] = []
+        swap(&messages, &spareMessages)
+        for handle in handles {
+            invariant(handle.isDirty, "a queue is listed once for a flush")
+            handle.isDirty = false
+            expediteElectionIfNeeded(of: handle)
+            if hasLease || handle.isTransient { flush(handle, &messages) } else { deferFlush(handle) }
+            handle.updateUnansweredBytes()
+            // The queue client has dropped the commands that a new leader reports as applied, so publishers may resume.
+            handle.unblockPublishers()
+            handle.closes?.completeFinishedCloses()
+        }
+        swap(&messages, &spareMessages)
+        handles.removeAll(keepingCapacity: true)
+        if dirtyQueues.isEmpty { swap(&handles, &dirtyQueues) }
+    }
+
+    /// Sends a queue client's pending commands, up to the capacity of the peer link to the leader. The limit matters
+    /// after an outage, when many queue clients resend all their commands at once.
+    private func flush(_ handle: QueueHandle, _ messages: inout [(NodeID, ClientMessage)]) {
+        guard let leader = handle.client.leader else { return }
+        handle.withdrawUnawaited()
+        let budget = node.commandBudget(to: leader)
+        handle.client.flush(budget: budget ?? 0, into: &messages)
+        for (node, message) in messages { self.node.send(message, group: handle.group, to: node) }
+        messages.removeAll(keepingCapacity: true)
+        if !handle.pendingTraces.isEmpty { handle.reportTraces() }
+        guard handle.client.needsFlush else { return }
+        if budget != nil { handle.markDirty() } else { deferFlush(handle) }
+    }
+
+    func scheduleFlush(_ handle: QueueHandle) {
+        handle.isDirty = true
+        dirtyQueues.append(handle)
+        gateway.requestFlush()
+    }
+
+    private func deferFlush(_ handle: QueueHandle) {
+        guard !handle.isFlushDeferred else { return }
+        handle.isFlushDeferred = true
+        deferredQueues.append(handle)
+    }
+
+    func resumeDeferred() {
+        for handle in exchange(&deferredQueues, with: []) {
+            handle.isFlushDeferred = false
+            handle.markDirty()
+        }
     }
 
     // MARK: Events from the node
@@ -201,7 +263,7 @@ package final class QueueHandles {
             }
         }
         // A callback above may have started to use an idle handle, so check again. A deferred handle is kept, so that
-        // `FlushState.deferredQueues` never lists a queue twice.
+        // `QueueHandles.deferredQueues` never lists a queue twice.
         for handle in idleHandles where handle.client.isIdle && !handle.isFlushDeferred { forget(handle) }
     }
 }

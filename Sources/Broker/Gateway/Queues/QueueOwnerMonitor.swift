@@ -31,7 +31,7 @@ final class QueueOwnerMonitor {
 
     deinit { memory.addUnreachableQueueBytes(-bufferedBytes) }
 
-    private var gateway: GatewayLoop { handle.gateway }
+    private var gateway: GatewayContext { handle.gateway }
 
     func updateReachability() -> Bool {
         if spool?.finish() == true { spool = nil }
@@ -43,8 +43,8 @@ final class QueueOwnerMonitor {
         }
         // If only this node is cut off, the queue is healthy and must not miss messages.
         let isDue =
-            gateway.now - since >= QueueOwnerMonitor.unreachableTimeout && gateway.lease.isHeld
-            && gateway.lease.state(of: owner) == .down
+            gateway.now - since >= QueueOwnerMonitor.unreachableTimeout && gateway.holdsLease
+            && gateway.leaseStatus.state(of: owner) == .down
         let wasOwnerUnreachable = isOwnerUnreachable
         isOwnerUnreachable = isDue && !isSpoolingUnsafe
         if isOwnerUnreachable { updateBufferedBytes() }

@@ -109,27 +109,27 @@ final class QueueSession: QueueSessionDelegate {
             return publishToUnreachableNode(body, tag: tag, watch)
         }
         send(publisher, body, tag: tag)
-        if handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
+        if handle.client.isBlocked { publisher.congestion.block(on: handle, size: body.count) }
     }
 
     @inline(__always)
     private func send(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
-        if publisher.publish.options.isLinked && round != publisher.linkRound { beginRound(publisher.linkRound) }
+        if publisher.message.state.options.isLinked && round != publisher.message.linkRound { beginRound(publisher.message.linkRound) }
         let sequence =
-            if let copy = publisher.publish.delayedCopy, copy.queue == handle.group {
-                copy.publish(from: publisher, body, in: self)
+            if let copy = publisher.message.state.delayedCopy, copy.queue == handle.group {
+                copy.publish(publisher.message.head, body, publisher.message.state.options, in: id, of: handle)
             } else {
-                handle.publish(id, publisher.publish.options, publisher.head, body, checksKey: true)
+                handle.publish(id, publisher.message.state.options, publisher.message.head, body, checksKey: true)
             }
         handle.markDirty()
         if tag != 0 {
             let mark = RoutingMark(
-                routeGeneration: publisher.publish.routeGeneration, isMandatory: publisher.publish.mandatory)
+                routeGeneration: publisher.message.state.routeGeneration, isMandatory: publisher.message.state.mandatory)
             if sequence != 0 {
                 publishes.append(sequence: sequence, tag: tag)
                 if routingMarks.last?.mark != mark { routingMarks.append((sequence, mark)) }
             } else {
-                publisher.answerForDeletedQueue([tag...tag], mark)
+                publisher.confirms.answerForDeletedQueue([tag...tag], mark)
             }
         }
         if body.count >= LargeBodies.minSize { handle.updateUnansweredBytes() }
@@ -143,19 +143,19 @@ final class QueueSession: QueueSessionDelegate {
         guard hasRoom || !mayDropMessages else {
             watch.noteMissedMessage()
             // A client that opens a channel per message still adds commands to open and close sessions.
-            if handle.isOverfull { publisher.block(on: handle, size: 0) }
-            return tag == 0 ? () : publisher.confirm(tag...tag, isStored: false)
+            if handle.isOverfull { publisher.congestion.block(on: handle, size: 0) }
+            return tag == 0 ? () : publisher.confirms.confirm(tag...tag, isStored: false)
         }
         send(publisher, body, tag: tag)
         watch.updateBufferedBytes()
         if hasRoom && tag != 0 { ownerBecameUnreachable() }
-        if !hasRoom && handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
+        if !hasRoom && handle.client.isBlocked { publisher.congestion.block(on: handle, size: body.count) }
     }
 
     /// Whether messages may be dropped because the queue's node is unreachable and the buffer is full. A publisher that
     /// expects confirms, or that credit can stop, waits instead.
     var mayDropMessages: Bool {
-        handle.ownerMonitor?.isOwnerUnreachable == true && publisher.linkRound == nil && !publisher.isAnswered
+        handle.ownerMonitor?.isOwnerUnreachable == true && publisher.message.linkRound == nil && !publisher.confirms.isAnswered
             && !channel.connection.limitsPublishersByCredit
     }
 
@@ -347,10 +347,10 @@ final class QueueSession: QueueSessionDelegate {
         invariant(publishes.isEmpty || !routingMarks.isEmpty, "every unconfirmed publish has a routing mark")
         if through >= awaitedCommit { awaitedCommit = 0 }
         if publisher.mode != .transactional {
-            publishes.applied(through: through) { tags in publisher.confirm(tags) }
+            publishes.applied(through: through) { tags in publisher.confirms.confirm(tags) }
         } else if awaitedCommit == 0 {
             // Completing one commit may start the next, which appends to `publishes`.
-            for tags in takePublishes(through: through) { publisher.confirm(tags) }
+            for tags in takePublishes(through: through) { publisher.confirms.confirm(tags) }
         }
         while routingMarks.count > 1, routingMarks[1].first <= through, awaitedCommit == 0 { routingMarks.popFirst() }
         while let first = pendingCallbacks.first, first.sequence <= through {
@@ -370,10 +370,10 @@ final class QueueSession: QueueSessionDelegate {
         if case .rejected = outcome {
             hasRefusedTransaction = true
             if sequence == awaitedCommit {
-                for tags in takePublishes(through: sequence) { publisher.refuse(tags, .queueFull) }
+                for tags in takePublishes(through: sequence) { publisher.confirms.refuse(tags, .queueFull) }
             }
             if let tag = publishes.tag(of: sequence), !channel.gateway.planted(.forgetsRefusals) {
-                publisher.ledger.refuse(tag, .queueFull)
+                publisher.confirms.markRefused(tag, .queueFull)
             }
             return
         }
@@ -435,12 +435,12 @@ final class QueueSession: QueueSessionDelegate {
     /// Confirms publishes from the spool. A shovel or federation link keeps waiting, because its source still has the
     /// messages. A commit that includes settlements or is staged keeps waiting too.
     func ownerBecameUnreachable() {
-        guard publisher.linkRound == nil, !publishes.isEmpty || pendingCallbacks.first?.isForCommit == true else {
+        guard publisher.message.linkRound == nil, !publishes.isEmpty || pendingCallbacks.first?.isForCommit == true else {
             return
         }
         handle.ownerMonitor?.whenSpooled(id) { [self] last in
             guard !channel.hasEnded, awaitedCommit == 0 else { return }
-            for tags in takePublishes(through: last) { publisher.confirm(tags) }
+            for tags in takePublishes(through: last) { publisher.confirms.confirm(tags) }
             while nextConsumer == 1, !hasIssuedGet, let first = pendingCallbacks.first, first.isForCommit,
                 first.sequence <= last
             {
@@ -471,7 +471,7 @@ final class QueueSession: QueueSessionDelegate {
         consumers.removeAll()
         pendingGets.removeAll()
         pendingCallbacks.removeAll()
-        guard !isIdle else { return publisher.routes.removeAll() }
+        guard !isIdle else { return publisher.router.forgetRoutes() }
         let reason =
             loss == .refused(.limit)
             ? "a queue that this channel uses has reached its maximum number of channels"
@@ -484,12 +484,12 @@ final class QueueSession: QueueSessionDelegate {
     /// its unconfirmed publishes are refused if `refusesForDeletedTransientQueues` is set.
     private func queueGone() {
         let unconfirmedTags = takePublishes(through: .max)
-        if handle.isTransient && publisher.refusesForDeletedTransientQueues {
-            for tags in unconfirmedTags { publisher.refuse(tags, .queueDeleted) }
-        } else if handle.isTemporary && !publisher.refusesForDeletedTransientQueues {
-            for tags in unconfirmedTags { publisher.confirm(tags, isStored: false) }
+        if handle.isTransient && publisher.confirms.refusesForDeletedTransientQueues {
+            for tags in unconfirmedTags { publisher.confirms.refuse(tags, .queueDeleted) }
+        } else if handle.isTemporary && !publisher.confirms.refusesForDeletedTransientQueues {
+            for tags in unconfirmedTags { publisher.confirms.confirm(tags, isStored: false) }
         } else {
-            publisher.answerForDeletedQueue(unconfirmedTags, routingMarks.count == 1 ? routingMarks.first?.mark : nil)
+            publisher.confirms.answerForDeletedQueue(unconfirmedTags, routingMarks.count == 1 ? routingMarks.first?.mark : nil)
         }
         channel.sessions[handle.group] = nil
         while let first = pendingCallbacks.popFirst() { first.answer(.queueGone) }
@@ -503,6 +503,21 @@ final class QueueSession: QueueSessionDelegate {
     func logUndeliverable(_ reason: UndeliverableReason, in queue: String) {
         guard channel.gateway.now >= logSuppressedUntil else { return }
         logSuppressedUntil = channel.gateway.now + .seconds(60)
-        reason.log(in: queue, for: channel.connection, to: channel.gateway.logger)
+        let (connection, logger) = (channel.connection, channel.gateway.logger)
+        var metadata: Logger.Metadata = [
+            "queue": "\(queue)", "vhost": "\(connection.vhost)", "connection": "\(connection.endpoints.name)",
+        ]
+        switch reason {
+        case .tooLarge(let size):
+            metadata["properties"] = "\(size) bytes"
+            metadata["frame_max"] = "\(connection.snapshot.frameMax)"
+            logger.warning(
+                "a message stays in its queue: its headers exceed this client's frame_max", metadata: metadata)
+        case .exceedsSizeLimit(let size):
+            metadata["size"] = "\(size) bytes"
+            logger.warning("a message stays in its queue: it exceeds a link's max-message-size", metadata: metadata)
+        case .unreadable(let failure):
+            logger.error("a message stays in its queue: it cannot be read: \(failure)", metadata: metadata)
+        }
     }
 }

@@ -1,9 +1,9 @@
-import QueueClient
-import QuorumQueue
+package import QueueClient
+package import QuorumQueue
 
 /// The delegate of a queue session, such as a client's channel, the dead-letter publisher or a `BatchSession`.
 /// Applied commands and deliveries are reported in ranges.
-protocol QueueSessionDelegate: AnyObject {
+package protocol QueueSessionDelegate: AnyObject {
     /// All commands up to this sequence number are durable on a majority. Their outcomes were reported earlier.
     func applied(through: UInt64)
     /// Reports a command's result, if it is more than plain success.
@@ -27,16 +27,16 @@ protocol QueueSessionDelegate: AnyObject {
 
 extension QueueSessionDelegate {
     func applied(through: UInt64) {}
-    func delivered(consumer: UInt32, firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies) {}
-    func setPositionOffset(_ consumer: UInt32, offset: UInt64) {}
-    func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool) {}
-    func consumerGone(_ consumer: UInt32) {}
-    func recalled(_ numbers: ClosedRange<UInt64>) {}
-    func reclaimed(from consumer: UInt32, through number: UInt64) {}
-    func ownerBecameUnreachable() {}
+    package func delivered(consumer: UInt32, firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies) {}
+    package func setPositionOffset(_ consumer: UInt32, offset: UInt64) {}
+    package func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool) {}
+    package func consumerGone(_ consumer: UInt32) {}
+    package func recalled(_ numbers: ClosedRange<UInt64>) {}
+    package func reclaimed(from consumer: UInt32, through number: UInt64) {}
+    package func ownerBecameUnreachable() {}
 }
 
-enum SessionEnd {
+package enum SessionEnd {
     /// It is unknown which of the session's unanswered commands took effect.
     case lost(SessionLoss)
     case queueGone

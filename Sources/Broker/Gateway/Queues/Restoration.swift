@@ -6,10 +6,10 @@ package import QuorumQueue
 
 /// A message from a backup. It is restored with its original exchange and routing key.
 package struct RestoredMessage: Sendable {
-    let message: Bytes
-    var options: PublishOptions
+    package let message: Bytes
+    package var options: PublishOptions
 
-    var bodyLength: Int { message.count - Int(options.headLength) }
+    package var bodyLength: Int { message.count - Int(options.headLength) }
     /// The size that counts towards a queue's length limits: the body's length, or nil if the message is delayed.
     package var readyLength: Int? { options.delay == nil ? bodyLength : nil }
 

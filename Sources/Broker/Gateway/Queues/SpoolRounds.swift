@@ -6,7 +6,7 @@ import Topology
 final class SpoolRounds {
     /// One round of writes. Its appends are proposed one after another.
     private struct Round {
-        let gateway: GatewayLoop
+        let gateway: GatewayContext
         /// The handles keep their writers alive.
         var handles: [QueueHandle] = []
         var backlogs: [SpoolAppend.Backlog] = []

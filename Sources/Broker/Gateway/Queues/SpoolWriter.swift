@@ -50,7 +50,7 @@ final class SpoolWriter {
         pendingConfirms[session] = confirm
         guard !isWriting else { return }
         isWriting = true
-        handle.gateway.flushing.spools.addToNextRound(handle)
+        handle.gateway.queues.spools.addToNextRound(handle)
     }
 
     /// Returns the chunks of the messages that are not in the spool yet, and their offset in the spool.
@@ -88,7 +88,7 @@ final class SpoolWriter {
             confirm(last)
         }
         isWriting = !pendingConfirms.isEmpty
-        if isWriting { handle.gateway.flushing.spools.addToNextRound(handle) }
+        if isWriting { handle.gateway.queues.spools.addToNextRound(handle) }
     }
 
     /// Whether the queue has answered every batch that is in the spool or being written to it.

@@ -15,7 +15,7 @@ package final class Alarms {
 
     /// Set once, by the gateway's initializer. Creating the alarms lazily would cost every publish a check.
     unowned var gateway: GatewayLoop!
-    private(set) var active = ClusterAlarms()
+    package private(set) var active = ClusterAlarms()
     /// The bytes that were published to nodes with an alarm during the current alarm; see `QueueAlarms.Verdict`.
     var toleratedBytes = 0
     /// Keeps slow clients from raising a memory alarm.
@@ -124,7 +124,7 @@ package final class Alarms {
 
     /// Raises or clears the alarms that block publishers. A connection that publishes during an alarm has to wait, and
     /// is sent the reason if its client supports that.
-    func setActive(_ next: ClusterAlarms) {
+    package func setActive(_ next: ClusterAlarms) {
         guard active != next else { return }
         let affectsAll = (reason == nil) != (next.reason == nil)
         if active.perNodeAlarms != next.perNodeAlarms { gateway.invalidateRoutes() }
@@ -148,11 +148,11 @@ package final class Alarms {
         nextAbort = now < abortTime ? abortTime : now + Alarms.abortInterval
         guard now >= abortTime else { return }
         func size(_ channel: GatewayChannel) -> Int {
-            channel.publisher.held.countedBytes + channel.namedTransactions.countedBytes
+            channel.publisher.transaction.held.countedBytes + channel.namedTransactions.countedBytes
         }
         let blockedChannels = gateway.channels.values.filter {
             ($0.connection.isAlarmed || $0.connection.limitsPublishersByCredit) && size($0) > 0
-                && $0.publisher.flowControl.distribution == nil && !$0.hasLostClient
+                && $0.publisher.pacer.distribution == nil && !$0.hasLostClient
         }
         let nodeBytesToFree = gateway.configuration.resourceLimits.transactionAbortBytes
         var bytesToFree = nodeBytesToFree / max(1, gateway.configuration.eventLoops)

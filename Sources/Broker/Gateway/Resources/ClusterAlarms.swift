@@ -1,7 +1,7 @@
-import Primitives
+package import Primitives
 
 /// The resource alarms of all reachable nodes, by the publishers that they block on this node.
-struct ClusterAlarms: Equatable, Sendable {
+package struct ClusterAlarms: Equatable, Sendable {
     /// In a cluster up to this size every node has a replica of nearly every queue, so an alarm blocks all publishers.
     static let smallCluster = 3
 
@@ -10,9 +10,9 @@ struct ClusterAlarms: Equatable, Sendable {
     /// Per-node alarms, which block only publishing to queues that have a replica on that node.
     private(set) var perNodeAlarms: [NodeID: ResourceAlarms] = [:]
 
-    init() {}
+    package init() {}
 
-    init(_ alarms: [NodeID: ResourceAlarms], on local: NodeID, clusterSize: Int) {
+    package init(_ alarms: [NodeID: ResourceAlarms], on local: NodeID, clusterSize: Int) {
         guard clusterSize > Self.smallCluster else {
             reason = alarms.values.reduce(ResourceAlarms()) { $0.union($1) }.reason
             return

@@ -19,7 +19,7 @@ package enum DeduplicationKeyLimiter {
     }
 
     /// Runs one round. Only a leader can forget keys, so the other nodes are sent the ceiling too.
-    static func run(on gateway: GatewayLoop) {
+    static func run(on gateway: GatewayContext) {
         gateway.node.countKeys { [weak gateway] counts in
             guard let gateway, !counts.isEmpty else { return }
             let node = gateway.node

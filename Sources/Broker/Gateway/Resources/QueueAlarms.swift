@@ -22,7 +22,7 @@ package struct QueueAlarms {
     ///
     /// - Parameter source: a queue out of which the messages are moved. Its own nodes do not count, because the move
     ///   adds nothing to them.
-    func perNodeAlarms(of group: GroupID, from source: GroupID? = nil) -> ResourceAlarms {
+    package func perNodeAlarms(of group: GroupID, from source: GroupID? = nil) -> ResourceAlarms {
         guard !gateway.alarms.active.perNodeAlarms.isEmpty, let queue = gateway.node.topology.queue(group: group) else {
             return []
         }

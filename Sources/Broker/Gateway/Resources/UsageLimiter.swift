@@ -4,14 +4,14 @@ import Topology
 /// Limits of users and virtual hosts. Each node adds its peers' reported usage to its own. Clients that connect to
 /// different nodes within a tenth of a second can therefore exceed a limit by their number.
 final class UsageLimiter {
-    private unowned let gateway: GatewayLoop
+    private unowned let gateway: GatewayContext
     /// The usage counters that have a limit, as of the topology's access generation `generation`.
     private var limitedCounters: [Usage] = []
     private var generation: UInt64?
     private var reportedUsage: [Usage: Int] = [:]
     private var reportedAt = Instant.zero
 
-    init(_ gateway: GatewayLoop) { self.gateway = gateway }
+    init(_ gateway: GatewayContext) { self.gateway = gateway }
 
     private var node: any BrokerNode { gateway.node }
     private var usage: UsageCount { gateway.usage }

@@ -8,7 +8,7 @@ import Synchronization
 /// `askUndecided`, and restarts when the answers arrive. Code that omits this call fails closed.
 package final class Authorization: Hashable, Sendable {
     /// How long a publisher can continue after the answer that allowed it has expired.
-    static let recheckInterval = Interval.seconds(5)
+    package static let recheckInterval = Interval.seconds(5)
     /// The pause before a failed backend is asked again for an operation that waits.
     private static let retryDelay = Interval.seconds(1)
     /// The shortest time between two log lines about failures for one login.
@@ -73,7 +73,7 @@ package final class Authorization: Hashable, Sendable {
     ///   - done: called on the broker's event loop when all are decided, but never within this call.
     /// - Returns: false, without calling `done`, if there are none.
     func askUndecided(
-        for user: String, on gateway: GatewayLoop, retryingWhile mayWait: @escaping () -> Bool,
+        for user: String, on gateway: GatewayContext, retryingWhile mayWait: @escaping () -> Bool,
         _ done: @escaping () -> Void
     ) -> Bool {
         let requests = state.withLock { state in
@@ -87,7 +87,7 @@ package final class Authorization: Hashable, Sendable {
     }
 
     private func decide(
-        _ requests: [PermissionRequest], for user: String, on gateway: GatewayLoop,
+        _ requests: [PermissionRequest], for user: String, on gateway: GatewayContext,
         retryingWhile mayWait: @escaping () -> Bool, _ done: @escaping () -> Void
     ) {
         ask(requests, for: user, on: gateway) { [self] decisions in
@@ -109,7 +109,7 @@ package final class Authorization: Hashable, Sendable {
     }
 
     private func ask(
-        _ requests: [PermissionRequest], for user: String, on gateway: GatewayLoop,
+        _ requests: [PermissionRequest], for user: String, on gateway: GatewayContext,
         _ done: @escaping (Decisions) -> Void
     ) {
         var decisions = Decisions()
@@ -127,7 +127,7 @@ package final class Authorization: Hashable, Sendable {
     }
 
     private func report(
-        _ failure: LoginRefusal, of request: PermissionRequest, for user: String, on gateway: GatewayLoop
+        _ failure: LoginRefusal, of request: PermissionRequest, for user: String, on gateway: GatewayContext
     ) {
         let now = gateway.now
         let isLogged = state.withLock { state in
@@ -143,7 +143,7 @@ package final class Authorization: Hashable, Sendable {
         gateway.logger.warning("\(request) \(outcome): \(failure)", metadata: ["user": "\(user)"])
     }
 
-    private func record(_ decisions: Decisions, on gateway: GatewayLoop) {
+    private func record(_ decisions: Decisions, on gateway: GatewayContext) {
         let now = gateway.now
         // Failures come last, so that a success among them does not end the use of expired answers.
         let failures = decisions.filter { $0.decision == .unavailable }

@@ -33,26 +33,4 @@ package struct ClientFilter: Codable, Sendable {
         if let wanted = self.vhost, !vhost.hasSameBytes(as: wanted) { return false }
         return self.connection == nil || self.connection == connection()
     }
-
-    func matches(_ connection: GatewayConnection) -> Bool {
-        connection.isVisibleInManagement
-            && matches(connection: connection.endpoints.name, vhost: connection.vhost, user: connection.user)
-    }
-}
-
-extension GatewayConnection {
-    /// A connection outlives its socket while its last publishes wait, but its client no longer exists.
-    var isVisibleInManagement: Bool { !output.hasLostSocket }
-
-    var identity: ClientIdentity {
-        var client = ClientIdentity()
-        client.connectionName = endpoints.name
-        if case .string(let name)? = clientProperties["connection_name"] { client.providedName = name }
-        client.protocolName =
-            (endpoints.isWebSocket ? "Web " : "") + (adapter?.protocolName ?? clientProtocol.displayName)
-        client.user = user
-        client.vhost = vhost
-        (client.peerHost, client.peerPort) = (endpoints.peerHost, endpoints.peerPort)
-        return client
-    }
 }

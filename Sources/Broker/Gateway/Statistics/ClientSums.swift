@@ -14,12 +14,12 @@ package struct ClientSums: Sendable {
         sum.sentBytes += more.sentBytes
     }
 
-    mutating func addBytes(of connection: GatewayConnection) {
-        receivedBytes += connection.receivedBytes
-        sentBytes += connection.output.sentBytes
+    mutating func addBytes(received: UInt64, sent: UInt64) {
+        receivedBytes += received
+        sentBytes += sent
     }
 
-    fileprivate mutating func add(_ channel: ChannelSnapshot) {
+    mutating func add(_ channel: ChannelSnapshot) {
         channels.consumers += channel.consumers
         channels.unacknowledged += channel.unacknowledged
         channels.unconfirmed += channel.unconfirmed
@@ -27,16 +27,5 @@ package struct ClientSums: Sendable {
         guard let more = channel.uncommitted else { return }
         let (messages, acknowledgements) = channels.uncommitted ?? (0, 0)
         channels.uncommitted = (messages + more.messages, acknowledgements + more.acknowledgements)
-    }
-}
-
-extension GatewayLoop {
-    package var clientSums: ClientSums {
-        var sums = statistics.closedClients
-        for connection in connections.values { sums.addBytes(of: connection) }
-        for channel in channels.values where channel.connection.isVisibleInManagement && !channel.hasLostClient {
-            sums.add(channel.snapshot(of: ClientIdentity()))
-        }
-        return sums
     }
 }

@@ -4,11 +4,11 @@ package struct Statistics {
     package var churn = Churn()
     var closedClients = ClientSums()
     /// The two latest samples, taken every `sampleInterval`.
-    fileprivate var olderSample = TrafficSample()
-    fileprivate var newerSample = TrafficSample()
+    var olderSample = TrafficSample()
+    var newerSample = TrafficSample()
     var endedTraffic = ByProtocol(repeating: MessageTraffic())
     /// The dead letters that this loop has published. They belong to no client.
-    package internal(set) var deadLetters = MessageTraffic()
+    package var deadLetters = MessageTraffic()
     /// The messages that asked for a delay in a form that has no effect.
     package internal(set) var ignoredDelays: UInt64 = 0
     var endedByVirtualHost: [Bytes: VirtualHostTraffic] = [:]
@@ -32,39 +32,4 @@ package struct TrafficSample: Sendable {
     /// Keyed by the bytes of the virtual host's name.
     package var virtualHosts: [Bytes: VirtualHostTraffic] = [:]
     package var at = Instant.zero
-}
-
-extension GatewayLoop {
-    private static let sampleInterval = Interval.seconds(5)
-
-    /// The messages between clients and this loop since it started.
-    package var trafficByProtocol: ByProtocol<MessageTraffic> {
-        channels.values.reduce(into: statistics.endedTraffic) { $0[$1.connection.clientProtocol] += $1.traffic }
-    }
-
-    package var traffic: MessageTraffic { total(trafficByProtocol) }
-
-    private func total(_ protocols: ByProtocol<MessageTraffic>) -> MessageTraffic {
-        protocols.values.reduce(into: statistics.deadLetters, +=)
-    }
-
-    package var sample: TrafficSample {
-        let protocols = trafficByProtocol
-        return TrafficSample(
-            traffic: total(protocols), protocols: protocols, churn: statistics.churn,
-            virtualHosts: trafficByVirtualHost, at: now)
-    }
-
-    package func takeExchangeCounts() -> [ExchangeCounts] { statistics.exchanges.take() }
-
-    func takeSample() {
-        guard now - statistics.newerSample.at >= GatewayLoop.sampleInterval else { return }
-        statistics.olderSample = statistics.newerSample
-        statistics.newerSample = sample
-    }
-
-    /// The sample from five to ten seconds ago, for computing rates.
-    package var earlierSample: TrafficSample {
-        statistics.olderSample.at == .zero ? statistics.newerSample : statistics.olderSample
-    }
 }

@@ -1,5 +1,5 @@
 package import AMQP
-import Primitives
+package import Primitives
 import Topology
 
 // A super stream is a direct exchange whose bindings lead to its partitions, which are streams, and give their order.
@@ -125,7 +125,7 @@ extension Operations {
     }
 
     /// The streams that are bound to an exchange, in the order of their partitions.
-    func streams(boundTo name: String) -> [(stream: String, key: Bytes)] {
+    package func streams(boundTo name: String) -> [(stream: String, key: Bytes)] {
         var boundPartitions: [(order: Int64, stream: String, key: Bytes)] = []
         for binding in topology.bindings(source: name, vhost: vhost) {
             guard case .queue(let stream) = binding.destination, topology.queue(stream, vhost: vhost)?.type == .stream

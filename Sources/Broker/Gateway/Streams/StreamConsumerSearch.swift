@@ -13,10 +13,10 @@ final class StreamConsumerSearch {
         let answer: (Bool) -> Void
     }
 
-    private unowned let gateway: GatewayLoop
+    private unowned let gateway: GatewayContext
     private var searches: [UInt64: Search] = [:]
 
-    init(_ gateway: GatewayLoop) { self.gateway = gateway }
+    init(_ gateway: GatewayContext) { self.gateway = gateway }
 
     /// Asks all nodes that are up. Requires the feature `streamConsumerQueries`.
     func findConsumer(of stream: GroupID, while isAwaited: @escaping () -> Bool, _ answer: @escaping (Bool) -> Void) {
@@ -33,11 +33,7 @@ final class StreamConsumerSearch {
         }
     }
 
-    func receiveQuery(_ number: UInt64, of stream: GroupID, from origin: GatewayID) {
-        let isFound = gateway.channels.values.contains { channel in
-            channel.subscriptions.consumers.contains { $0.feed?.stream == stream }
-                || channel.streams?.subscriptions.values.contains { $0.stream.group == stream } == true
-        }
+    func receiveQuery(_ number: UInt64, of stream: GroupID, from origin: GatewayID, isFound: Bool) {
         let next = GatewayID(node: gateway.id.node, loop: gateway.id.loop + 1)
         if isFound || Int(next.loop) >= gateway.configuration.eventLoops {
             gateway.messaging.post(.consumerAnswer(number, isFound: isFound), to: origin)

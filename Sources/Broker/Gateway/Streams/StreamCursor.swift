@@ -1,5 +1,5 @@
 import Primitives
-import StreamLog
+package import StreamLog
 package import Topology
 
 /// Reads a stream, or the history of a queue, in order and across failovers. It reads only when its owner asks for a
@@ -17,11 +17,11 @@ package final class StreamCursor {
     /// The offset of the first record that has not been consumed.
     package private(set) var position: UInt64
     /// Called when chunks have arrived. It must not use the cursor before it returns.
-    var onChunks: (() -> Void)?
+    package var onChunks: (() -> Void)?
     /// Called when the node needs the memory of the current chunk. The owner must drop its own references to it.
     var onEvicted: (() -> Void)?
     /// Called when the stream has been deleted. The cursor is closed by then.
-    var onEnd: (() -> Void)?
+    package var onEnd: (() -> Void)?
 
     let id: UInt64
     private let readers: StreamReaders
@@ -49,7 +49,7 @@ package final class StreamCursor {
     /// The end of the stream, at most about two seconds ago.
     package var endOffset: UInt64 { stream.endOffset }
     /// The first offset of the newest chunk at that time.
-    var lastChunkOffset: UInt64 { stream.lastChunkOffset }
+    package var lastChunkOffset: UInt64 { stream.lastChunkOffset }
 
     /// Whether no record is left before `endOffset`.
     var isAtEnd: Bool { !stream.hasRecords(from: position) }
@@ -60,7 +60,7 @@ package final class StreamCursor {
     // MARK: Consuming
 
     /// The next chunk, if it is in memory.
-    var peek: StreamChunk? { current.map { $0.run.chunks[$0.index].dropping(before: position) } }
+    package var peek: StreamChunk? { current.map { $0.run.chunks[$0.index].dropping(before: position) } }
 
     /// Returns the next chunk without consuming it. If it is not in memory, `onChunks` is called when it is.
     func load() -> StreamChunk? {
@@ -77,7 +77,7 @@ package final class StreamCursor {
     }
 
     /// Like `load`, but consumes the chunk.
-    func next() -> StreamChunk? {
+    package func next() -> StreamChunk? {
         guard let chunk = load() else { return nil }
         advance(to: chunk.endOffset)
         return chunk

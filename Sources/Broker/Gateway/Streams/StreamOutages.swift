@@ -1,26 +1,26 @@
-import Primitives
+package import Primitives
 import StreamLog
-import Topology
+package import Topology
 
 /// Finds out which streams have had no leader for a few seconds, so that clients can be told instead of kept waiting.
 /// An ordinary failover is shorter, and clients see it only as a delay.
-final class StreamOutages {
+package final class StreamOutages {
     /// Client libraries abandon a request after ten seconds.
     private static let threshold = Interval.seconds(4)
     /// How long a client's request or publish may be unanswered before its stream is probed.
-    static let probeDelay = Interval.milliseconds(500)
+    package static let probeDelay = Interval.milliseconds(500)
 
-    private unowned let gateway: GatewayLoop
+    private unowned let gateway: GatewayContext
     private unowned let requests: StreamRequests
     private var pendingProbeTimes: [GroupID: Instant] = [:]
 
-    init(_ gateway: GatewayLoop, _ requests: StreamRequests) {
+    init(_ gateway: GatewayContext, _ requests: StreamRequests) {
         self.gateway = gateway
         self.requests = requests
     }
 
     /// Sends a liveness probe to a stream's leader. A leader that is merely busy still answers.
-    func probe(_ group: GroupID) {
+    package func probe(_ group: GroupID) {
         guard pendingProbeTimes[group] == nil else { return }
         pendingProbeTimes[group] = gateway.now
         requests.ask(.resolve(.next), of: group, timeout: gateway.configuration.operationTimeout) { [self] _ in
@@ -28,7 +28,7 @@ final class StreamOutages {
         }
     }
 
-    func isUnavailable(_ stream: QueueRecord) -> Bool {
+    package func isUnavailable(_ stream: QueueRecord) -> Bool {
         guard let since = pendingProbeTimes[stream.group] else { return lacksMajority(stream) }
         return gateway.now - since >= StreamOutages.threshold || lacksMajority(stream)
     }
@@ -49,5 +49,5 @@ final class StreamOutages {
 }
 
 extension Refusal {
-    static func outage(of stream: QueueRecord) -> Refusal { .unavailable("stream '\(stream.name)' has no leader") }
+    package static func outage(of stream: QueueRecord) -> Refusal { .unavailable("stream '\(stream.name)' has no leader") }
 }

@@ -57,7 +57,7 @@ final class StreamReaders {
         }
     }
 
-    private unowned let gateway: GatewayLoop
+    private unowned let gateway: GatewayContext
     private unowned let requests: StreamRequests
     private let budget: Int
     private var cache = ChunkCache()
@@ -69,7 +69,7 @@ final class StreamReaders {
     private var failedReads: [Read] = []
     private var nextStatus = Instant.zero
 
-    init(_ gateway: GatewayLoop, _ requests: StreamRequests) {
+    init(_ gateway: GatewayContext, _ requests: StreamRequests) {
         self.gateway = gateway
         self.requests = requests
         budget = gateway.configuration.resourceLimits.streamReaders / max(1, gateway.configuration.eventLoops)

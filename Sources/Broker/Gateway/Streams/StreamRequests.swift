@@ -6,7 +6,7 @@ import Topology
 
 /// The requests of one event loop to the replicas of streams. A request is repeated at other replicas until it is
 /// answered, so its sender sees a failover only as a delay.
-final class StreamRequests {
+package final class StreamRequests {
     enum Failure: Error {
         case streamDeleted
         case timedOut
@@ -35,17 +35,17 @@ final class StreamRequests {
         var backoff = StreamRequests.minBackoff
     }
 
-    private unowned let gateway: GatewayLoop
+    private unowned let gateway: GatewayContext
     private var pending: [UInt64: PendingRequest] = [:]
     /// No request is due before this.
     private var nextDue = Instant.distantFuture
     private(set) lazy var readers = StreamReaders(gateway, self)
-    private(set) lazy var outages = StreamOutages(gateway, self)
+    package private(set) lazy var outages = StreamOutages(gateway, self)
     private(set) lazy var consumerSearch = StreamConsumerSearch(gateway)
     /// The sub-batch that was unpacked last. Consumers keep none, so that their number does not matter for memory.
     var lastSubBatch: (stream: GroupID, offset: UInt64, content: UnpackedSubBatch)?
 
-    init(_ gateway: GatewayLoop) { self.gateway = gateway }
+    init(_ gateway: GatewayContext) { self.gateway = gateway }
 
     // MARK: Asking
 

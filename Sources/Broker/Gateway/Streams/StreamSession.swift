@@ -1,6 +1,6 @@
 import Primitives
 import QueueClient
-import QuorumQueue
+package import QuorumQueue
 package import StreamLog
 package import Topology
 
@@ -23,7 +23,7 @@ package final class StreamSession: QueueSessionDelegate {
     package var onEnd: ((End) -> Void)?
 
     /// Whether the connection is read although the stream is congested. The owner sends no messages meanwhile.
-    private(set) var ignoresBackPressure = false
+    package private(set) var ignoresBackPressure = false
 
     let id: SessionID
     private let handle: QueueHandle
@@ -59,16 +59,16 @@ package final class StreamSession: QueueSessionDelegate {
         guard isOpen else { return }
         handle.markDirty()
         guard handle.client.isBlocked, !ignoresBackPressure else { return }
-        channel.publisher.block(on: handle, size: 0)
+        channel.publisher.congestion.block(on: handle, size: 0)
         channel.connection.wake()
     }
 
-    var holdsReading: Bool { channel.publisher.isBlocked(on: handle) }
+    package var holdsReading: Bool { channel.publisher.congestion.isBlocked(on: handle) }
 
     /// Resumes reading the connection, until the stream makes progress again.
-    func suspendBackPressure() {
+    package func suspendBackPressure() {
         ignoresBackPressure = true
-        channel.publisher.unblock(from: handle)
+        channel.publisher.congestion.stopWaiting(for: handle)
     }
 
     /// Calls `done` when the commands so far are committed, or the stream has ended the session.
@@ -112,7 +112,7 @@ package final class StreamSession: QueueSessionDelegate {
 
     // MARK: Events
 
-    func applied(through: UInt64) {
+    package func applied(through: UInt64) {
         ignoresBackPressure = false
         onApplied?(through)
         while let first = commitWaiters.first, first.sequence <= through {
@@ -121,9 +121,9 @@ package final class StreamSession: QueueSessionDelegate {
         }
     }
 
-    func outcome(_ outcome: Outcome, of sequence: UInt64) { onRefused?(sequence) }
+    package func outcome(_ outcome: Outcome, of sequence: UInt64) { onRefused?(sequence) }
 
-    func ended(_ end: SessionEnd) {
+    package func ended(_ end: SessionEnd) {
         let notify = onEnd
         let waiters = commitWaiters
         forget()

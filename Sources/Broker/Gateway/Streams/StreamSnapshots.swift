@@ -30,4 +30,8 @@ package struct StreamPublisherSnapshot: Sendable {
     package var published: UInt64 = 0
     package var confirmed: UInt64 = 0
     package var errored: UInt64 = 0
+
+    package init(client: ClientIdentity, id: UInt8, stream: String, reference: String) {
+        (self.client, self.id, self.stream, self.reference) = (client, id, stream, reference)
+    }
 }

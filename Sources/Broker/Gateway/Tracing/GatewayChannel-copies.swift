@@ -7,7 +7,7 @@ import Topology
 extension GatewayChannel {
     func copyPublishToFirehose(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         let queues = targets.compactMap { if case .queue(let session) = $0 { session.handle.group } else { nil } }
-        connection.copyPublishToFirehose(publisher.head, body, to: queues, channel: number)
+        connection.copyPublishToFirehose(publisher.message.head, body, to: queues, channel: number)
     }
 
     func copyDeliveryToFirehose(_ envelope: MessageView, from queue: String, redelivered: Bool) {

@@ -36,18 +36,10 @@ struct TracedMessages {
 }
 
 extension GatewayChannel {
-    /// Starts tracing the current publish, and returns the trace number for the header `x-trace`.
-    func beginTrace() -> Int64 {
-        // The number is below 2^53, so that JSON parsers read it without loss of precision.
-        let number = Int64(gateway.randomNumber() >> 11)
-        publisher.publish.trace = String(number)
-        return number
-    }
-
     /// Records how the current publish was routed, and copies it to the firehose if that is enabled.
     func noteReceived(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         if gateway.tracing.isFirehoseOn(access.vhost) { copyPublishToFirehose(targets, body) }
-        guard let trace = publisher.publish.trace else { return }
+        guard let trace = publisher.message.state.trace else { return }
         if targets.isEmpty { recordStep(trace, .unrouted) }
         for case .queue(let session) in targets {
             recordStep(trace, .received, at: access.topology.queue(group: session.handle.group)?.name ?? "")
@@ -56,7 +48,7 @@ extension GatewayChannel {
 
     /// Tracks the current publish after it is passed to its queues. `tag` is 0 unless the publisher awaits a confirm.
     func trackTrace(_ targets: [RouteTarget], tag: UInt64) {
-        guard let trace = publisher.publish.trace else { return }
+        guard let trace = publisher.message.state.trace else { return }
         if tag != 0 { traced.append(publish: tag, trace) }
         for case .queue(let session) in targets { session.handle.trackTrace(trace) }
     }

@@ -70,7 +70,7 @@ extension GatewayChannel {
     /// The channel's name in RabbitMQ's format.
     private var name: String { "\(connection.endpoints.name) (\(number))" }
 
-    func announce(_ event: String) {
+    package func announce(_ event: String) {
         gateway.announce(event) {
             [
                 "name": .string(name), "connection": .string(connection.endpoints.name),
@@ -79,7 +79,7 @@ extension GatewayChannel {
         }
     }
 
-    func announce(_ event: String, _ consumer: @autoclosure () -> ConsumerSnapshot) {
+    package func announce(_ event: String, _ consumer: @autoclosure () -> ConsumerSnapshot) {
         gateway.announce(event) {
             let consumer = consumer()
             return [

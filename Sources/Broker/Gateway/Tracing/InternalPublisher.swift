@@ -1,12 +1,12 @@
 import AMQP
-import Messages
-import Primitives
+package import Messages
+package import Primitives
 import QueueClient
 import Topology
 
 /// Publishes the broker's own messages: trace copies, the copies that recent-history exchanges keep, and cluster
 /// events. These messages are not confirmed, and are dropped when a target queue is too far behind.
-final class InternalPublisher {
+package final class InternalPublisher {
     private unowned let gateway: GatewayLoop
     private let targets = PublishTargets()
     /// The cached value of `hasEventSubscribers`, and the topology generation for which it is valid.
@@ -52,7 +52,7 @@ final class InternalPublisher {
         if routing.reachesBridge { gateway.publishToBridge(head.message(body: body), in: vhost, from: nil, done: nil) }
     }
 
-    func store(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, in group: GroupID) {
+    package func store(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, in group: GroupID) {
         guard !gateway.queues.handle(for: group).client.isBlocked else { return }
         targets.target(group, gateway).publish(head, body)
     }

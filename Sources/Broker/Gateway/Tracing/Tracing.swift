@@ -8,7 +8,7 @@ package import Topology
 /// publishes, in addition to those with an `x-trace` header. `trace_vhosts` lists the virtual hosts whose messages are
 /// copied to their `amq.rabbitmq.trace` exchange.
 package struct Tracing {
-    package internal(set) var journal = TraceJournal()
+    package var journal = TraceJournal()
     /// One in `interval` publishes is traced; 0 disables sampling.
     private(set) var interval: UInt64 = 0
     private var publishesSinceSample: UInt64 = 0
@@ -84,5 +84,5 @@ extension HeaderValue {
 }
 
 extension MessageView {
-    var trace: String? { header("x-trace")?.traceName }
+    package var trace: String? { header("x-trace")?.traceName }
 }

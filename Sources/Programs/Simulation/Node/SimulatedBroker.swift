@@ -38,12 +38,10 @@ final class SimulatedBroker {
         configuration.failureTimeout = process.shard.failureTimeout
         if process.simulation.transactions != nil { configuration.maxMessageSize = TransactionWorkload.maxMessageSize }
         if process.simulation.retryCycle != nil { configuration.deadLetterWindow = RetryCycle.deadLetterWindow }
-        if process.simulation.mqtt != nil || configuration.mqtt.hasListener {
-            configuration.topicBridge = MQTTRouter.self
-        }
+        let hasMQTT = process.simulation.mqtt != nil || configuration.mqtt.hasListener
         configuration.mqtt.isMaxSessionExpirySet = process.simulation.options.scenario != .mqttAbandoned
         let gateways = GatewayLoops(
-            node: self, configuration: configuration, main: executors[0], others: Array(executors.dropFirst()),
+            node: self, configuration: configuration, bridge: hasMQTT ? MQTTRouter.self : nil, main: executors[0], others: Array(executors.dropFirst()),
             logger: Logger(label: "broker", factory: { _ in SwiftLogNoOpLogHandler() }), seed: random.next(),
             now: process.now)
         let record = NodeRecord(
