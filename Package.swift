@@ -174,8 +174,19 @@ add(
                 "QuorumQueue", "StreamLog", "StreamProtocol", "Topology", logging,
             ]),
         module(
+            "DeadLetters",
+            [
+                "AMQP", "Gateway", "Messages", "NodeTypes", "Primitives", "QueueClient", "QuorumQueue", "Topology",
+                logging,
+            ]),
+        module("Editing", ["AMQP", "Gateway", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Topology"]),
+        module("Loops", ["Gateway", "NodeTypes", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
+        module(
             "GatewayHost",
-            ["Gateway", "NodeTypes", "Primitives", "QueueClient", "QueueHost", "Replication", "Topology", logging]),
+            [
+                "DeadLetters", "Editing", "Gateway", "Loops", "NodeTypes", "Primitives", "QueueClient", "QueueHost",
+                "Replication", "Topology", logging,
+            ]),
         module(
             "Links",
             ["AMQP", "AMQP10", "Gateway", "Messages", "Primitives", "StreamProtocol", "Topology", logging]),
@@ -205,7 +216,8 @@ add(
                 "Topology", logging,
             ]),
         module(
-            "StreamServer", ["AMQP", "Gateway", "Primitives", "StreamLog", "StreamProtocol", "Topology", logging]),
+            "StreamServer",
+            ["AMQP", "Gateway", "Messages", "Primitives", "StreamLog", "StreamProtocol", "Topology", logging]),
     ])
 
 add(
@@ -221,18 +233,17 @@ add(
         module(
             "NodeRuntime",
             [
-                "CCrypto", "CPlatform", "Gateway", "GatewayHost", "Links", "LogStore", "MQTTHost", "MQTTStore",
-                "Networking", "NodeTypes",
-                "PeerLink", "Primitives", "QueueHost", "Replication", "StreamLog", "Topology", logging, nioCore,
-                nioPosix, nioSSL, nioHTTP1, nioWebSocket,
+                "CCrypto", "CPlatform", "Gateway", "GatewayHost", "Links", "LogStore", "Loops", "MQTTHost", "MQTTStore",
+                "Networking", "NodeTypes", "PeerLink", "Primitives", "QueueHost", "Replication", "StreamLog",
+                "Topology", logging, nioCore, nioPosix, nioSSL, nioHTTP1, nioWebSocket,
             ]),
         module("History", ["Primitives"]),
         .target(name: "CConsoleFiles", exclude: ["CConsoleFiles.docc", "Files"]),
         module(
             "Management",
             [
-                "AMQP", "Authentication", "CConsoleFiles", "CHeap", "Gateway", "GatewayHost", "History", "Links",
-                "LogStore", "MQTT", "MQTTHost", "MQTTServer", "MQTTStore", "ManagementFormat", "Messages",
+                "AMQP", "Authentication", "CConsoleFiles", "CHeap", "Editing", "Gateway", "GatewayHost", "History",
+                "Links", "LogStore", "MQTT", "MQTTHost", "MQTTServer", "MQTTStore", "ManagementFormat", "Messages",
                 "NodeRuntime", "NodeTypes", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Raft", "Replication",
                 "StreamLog", "StreamProtocol", "Topology", logging, nioCore, nioPosix, nioHTTP1, hummingbird,
                 hummingbirdCore,
@@ -301,11 +312,10 @@ add(
         module(
             "Simulation",
             [
-                "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "Gateway", "GatewayHost", "Links", "LogStore",
-                "ManagementFormat", "Messages", "NodeTypes", "PeerLink", "Primitives", "QueueClient", "QueueHost",
-                "QuorumQueue", "Raft", "Replication", "STOMP", "STOMPServer", "StreamLog", "StreamProtocol",
-                "StreamServer", "MQTT",
-                "MQTTHost", "MQTTServer", "MQTTStore", "Topology", logging,
+                "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "Editing", "Gateway", "GatewayHost", "Links",
+                "LogStore", "Loops", "MQTT", "MQTTHost", "MQTTServer", "MQTTStore", "ManagementFormat", "Messages",
+                "NodeTypes", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Raft", "Replication",
+                "STOMP", "STOMPServer", "StreamLog", "StreamProtocol", "StreamServer", "Topology", logging,
             ]),
         .executableTarget(
             name: "Simulator",
@@ -317,17 +327,17 @@ package.targets += [
     .target(
         name: "FuzzTargets",
         dependencies: [
-            "AMQP", "AMQP10", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
+            "AMQP", "AMQP10", "Authentication", "Gateway", "Links", "LogStore", "MQTT", "MQTTServer", "MQTTStore",
+            "ManagementFormat", "Messages", "Networking", "NodeTypes", "PeerLink", "Primitives", "QueueClient",
             "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "StreamProtocol", "Topology",
-            "Authentication", "MQTT", "MQTTServer", "MQTTStore", "ManagementFormat", "Networking",
         ], path: "Tests/Tools/FuzzTargets", swiftSettings: settings + optimized),
     .target(
         name: "TestSeeds", dependencies: ["Primitives"], path: "Tests/Tools/TestSeeds", swiftSettings: settings),
     .executableTarget(
         name: "cost",
         dependencies: [
-            "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "CHeap", "Gateway", "GatewayHost", "LogStore",
-            "NodeRuntime", "NodeTypes", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue",
+            "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "CHeap", "DeadLetters", "Gateway", "GatewayHost",
+            "LogStore", "NodeRuntime", "NodeTypes", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue",
             "Replication", "Topology", logging, nioCore, nioEmbedded,
         ], path: "Tests/Tools/CostDriver", exclude: ["baseline", "growth.sh"], swiftSettings: settings),
     // It sees what another package would.
@@ -347,9 +357,9 @@ add(
         tests(
             "BrokerTests",
             [
-                "AMQP", "AMQPServer", "Gateway", "GatewayHost", "LogStore", "Messages", "NodeRuntime", "PeerLink",
-                "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Raft", "Replication", "STOMP", "STOMPServer",
-                "Topology", logging, nioCore, nioPosix, nioEmbedded,
+                "AMQP", "AMQPServer", "Editing", "Gateway", "GatewayHost", "LogStore", "Loops", "Messages",
+                "NodeRuntime", "NodeTypes", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Raft",
+                "Replication", "STOMP", "STOMPServer", "Topology", logging, nioCore, nioPosix, nioEmbedded,
             ]),
         tests("SettingsTests", ["Settings", "Gateway", "LogStore", "Primitives", "Replication", "Topology"]),
         tests("DiscoveryTests", ["Discovery", "PeerLink"]),
@@ -370,7 +380,7 @@ add(
         tests("MigrationTests", ["ManagementClient", "ManagementFormat", "Migration", "Primitives", "StreamLog"]),
         tests("MQTTTests", ["MQTT", "Primitives"]),
         tests("MQTTStoreTests", ["MQTT", "MQTTStore", "Primitives"]),
-        tests("PeerLinkTests", ["PeerLink", "Primitives", logging, nioCore, nioPosix]),
+        tests("PeerLinkTests", ["NodeTypes", "PeerLink", "Primitives", logging, nioCore, nioPosix]),
         tests("PrimitivesTests", ["Primitives"]),
         tests("QueueClientTests", ["QueueClient", "QuorumQueue", "Primitives"]),
         tests("QuorumQueueTests", ["QuorumQueue", "Primitives", "StreamLog", "TestSeeds"], hottest),

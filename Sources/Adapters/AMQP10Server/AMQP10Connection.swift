@@ -249,9 +249,11 @@ package final class AMQP10Connection: ProtocolAdapter {
         case .open: break
         case .leaving(let since):
             // Blocked publishes get more time while the client is connected, or while they make progress.
-            let publishers = sessions.values.map(\.channel.publisher).filter(\.isWaiting)
+            let publishers = sessions.values.map(\.channel.publisher).filter(\.pacer.isWaiting)
             let mayWait = !publishers.isEmpty && !gatewayConnection.output.hasLostSocket
-            if !mayWait && now - publishers.reduce(since, { max($0, $1.lastProgress) }) > timeout { beginFinalClose() }
+            if !mayWait && now - publishers.reduce(since, { max($0, $1.pacer.lastProgress) }) > timeout {
+                beginFinalClose()
+            }
         case .closing(let since): if now - since > timeout { answerClose() }
         }
         var isActive = writer.releaseIdleMemory()

@@ -65,7 +65,7 @@ final class SessionPublisher {
                 message, to: target.exchange, key: target.key, properties: properties, format: .amqp10,
                 age: session.frameAge)
         }
-        if session.gateway.planted(.acceptsEarly) {
+        if session.gateway.planted(.acceptedBeforeStore) {
             link.answer(delivery, count: 1, .accepted)
         } else {
             track(number, delivery, isForTopic: target.isTopic, on: link)

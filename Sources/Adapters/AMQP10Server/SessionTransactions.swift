@@ -59,7 +59,7 @@ final class SessionTransactions {
 
     func lacksMessage(of id: Bytes) -> Bool {
         parts[id]?.messageCount ?? 0 > channel.namedTransactions.messageCount(of: id)
-            && !session.gateway.planted(.commitsDespiteRefusal)
+            && !session.gateway.planted(.committedDespiteRefusal)
     }
 
     // MARK: Deliveries

@@ -5,7 +5,8 @@ import Gateway
 extension ClientChannel {
     func perform(_ frame: LinkFrame) throws(AMQPError) {
         switch frame {
-        case .round(let round): try mappingRefusal(for: frame.id) { () throws(Refusal) in try publisher.message.begin(round) }
+        case .round(let round):
+            try mappingRefusal(for: frame.id) { () throws(Refusal) in try publisher.message.begin(round) }
         case .mark(let fingerprint, let mayRepeat): linkMark = (fingerprint, mayRepeat)
         case .origin(let exchange, let key):
             try mappingRefusal(for: frame.id) { () throws(Refusal) in

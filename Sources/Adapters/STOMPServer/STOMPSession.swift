@@ -157,7 +157,7 @@ final class STOMPSession: AdapterChannel {
             }
             firstRefused = (answer.tags.lowerBound, reason.description)
         }
-        let isEarly = connection.gatewayConnection.gateway.planted(.writesReceiptsEarly)
+        let isEarly = connection.gatewayConnection.gateway.planted(.receiptBeforeConfirm)
         let limit = isEarly ? publisher.confirms.nextNumber : publisher.confirms.oldestUnconfirmed
         receipts.take(below: min(limit, firstRefused?.tag ?? .max), connection.writeReceipt)
         return firstRefused

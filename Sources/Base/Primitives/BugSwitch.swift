@@ -5,20 +5,22 @@
     /// packaged server is compiled without `TEST_HOOKS`. There the call is the constant `false` and nothing can set a
     /// bug, so a reader of a safety rule can ignore every `planted` term.
     @usableFromInline
-    package struct BugSwitch<Bug: Equatable & Sendable>: Sendable {
+    package struct BugSwitch: Sendable {
         /// The active bug. Only the simulator sets it.
-        @usableFromInline package var activeBug: Bug?
+        @usableFromInline package var activeBug: PlantedBug?
+        /// Lets a bug behave differently on each node.
+        @usableFromInline package var salt: UInt8 = 0
 
         @inlinable package init() {}
 
-        @inlinable @inline(__always) package func callAsFunction(_ bug: Bug) -> Bool { activeBug == bug }
+        @inlinable @inline(__always) package func callAsFunction(_ bug: PlantedBug) -> Bool { activeBug == bug }
     }
 #else
     /// The packaged server's form of the switch for planted bugs: it has no state and always answers `false`.
     @usableFromInline
-    package struct BugSwitch<Bug>: Sendable {
+    package struct BugSwitch: Sendable {
         @inlinable package init() {}
 
-        @inlinable @inline(__always) package func callAsFunction(_ bug: Bug) -> Bool { false }
+        @inlinable @inline(__always) package func callAsFunction(_ bug: PlantedBug) -> Bool { false }
     }
 #endif

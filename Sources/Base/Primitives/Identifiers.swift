@@ -63,7 +63,7 @@ public struct GroupID: RawRepresentable, Hashable, Comparable, Sendable {
 }
 
 /// The random identity of one data directory. A node that returns with a different ID has lost its disk.
-public struct StoreID: Hashable, Comparable, Sendable {
+public struct DirectoryID: Hashable, Comparable, Sendable {
     /// The upper 64 bits.
     public var high: UInt64
     /// The lower 64 bits.
@@ -74,21 +74,21 @@ public struct StoreID: Hashable, Comparable, Sendable {
         self.low = low
     }
     /// Orders IDs numerically.
-    @inlinable public static func < (a: StoreID, b: StoreID) -> Bool { (a.high, a.low) < (b.high, b.low) }
+    @inlinable public static func < (a: DirectoryID, b: DirectoryID) -> Bool { (a.high, a.low) < (b.high, b.low) }
 }
 
 extension ByteWriter {
     /// Appends the ID as 16 bytes, the upper half first.
-    public mutating func write(store: StoreID) {
-        write(store.high)
-        write(store.low)
+    public mutating func write(directoryID: DirectoryID) {
+        write(directoryID.high)
+        write(directoryID.low)
     }
 }
 
 extension ByteReader {
-    /// Reads an ID that `ByteWriter.write(store:)` wrote.
-    public mutating func readStore() throws(DecodingFailure) -> StoreID {
-        StoreID(high: try read(), low: try read())
+    /// Reads an ID that `ByteWriter.write(directoryID:)` wrote.
+    public mutating func readDirectoryID() throws(DecodingFailure) -> DirectoryID {
+        DirectoryID(high: try read(), low: try read())
     }
 }
 
@@ -124,7 +124,7 @@ extension Incarnation: CustomStringConvertible {
     /// Such as `inc7`.
     public var description: String { "inc\(rawValue)" }
 }
-extension StoreID: CustomStringConvertible {
+extension DirectoryID: CustomStringConvertible {
     /// All 128 bits in hexadecimal.
     public var description: String {
         func hex(_ value: UInt64) -> String {

@@ -7,7 +7,9 @@ struct SplitBackend: Authenticator {
 
     var name: String { "\(authentication.name)+\(authorization.name)" }
 
-    func authenticate(_ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer) {
+    func authenticate(
+        _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+    ) {
         authentication.authenticate(request, on: gateway) { result in
             guard case .success(let authenticated) = result else { return answer(result) }
             authorization.authorize(authenticated.name, request, on: gateway) { result in
@@ -28,7 +30,8 @@ struct SplitBackend: Authenticator {
     }
 
     func authorize(
-        _ user: String, _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayContext,
+        _ answer: @escaping GatewayContext.LoginAnswer
     ) {
         authorization.authorize(user, request, on: gateway, answer)
     }

@@ -88,7 +88,7 @@ struct DeadLetterDeath {
             targets: routing.map { DeadLetterTargets($0, of: deadLetter, in: topology) } ?? DeadLetterTargets(),
             usesDefaultExchange: exchange.isEmpty,
             lacksExchange: routing == nil && topology.exchange(exchange, vhost: queue.vhost) == nil,
-            isAtMostOnce: strategy == .string("at-most-once") || gateway.planted(.dropsUnroutableJobs),
+            isAtMostOnce: strategy == .string("at-most-once") || gateway.planted(.unroutableJobDropped),
             isAtLeastOnce: strategy == .string("at-least-once"), reason: reason)
         address = head.withUnsafeBytes { Bytes(copying: $0) }[0..<head.addressEnd]
         headers = EncodedHeaders(deadLetter.brokerHeaders)

@@ -129,11 +129,11 @@ final class DeadLetterOutbox {
             // With `isDeadLetter`, the target would trim its deduplication state for this publisher.
             (options.publishingID, options.isDeadLetter) = (id, false)
         } else if var number = deadLetter.identity {
-            if gateway.planted(.renumbersLetters) { number &+= item.deadLetter.source.session.number << 20 }
+            if gateway.planted(.lettersRenumbered) { number &+= item.deadLetter.source.session.number << 20 }
             options.publishingID = PublishingID(publisher: item.deadLetter.source.publisherID, number: number)
             let source = item.deadLetter.source
             floor = source.floor.latest
-            if gateway.node.topology.isEnabled(.settledDeadLetters), !gateway.planted(.closesNoGaps),
+            if gateway.node.topology.isEnabled(.settledDeadLetters), !gateway.planted(.gapsNotClosed),
                 let settled = source.floor.takeReport(for: group, of: source.publisherID)
             {
                 target.closeGaps(settled)
@@ -171,7 +171,7 @@ final class DeadLetterOutbox {
         } else if !isStored && canEverFit(size) {
             source.idle.noteRefusal(by: group, waiting: source.backlog.waiting)
         }
-        if isStored || gateway.planted(.settlesRefusedLetters) {
+        if isStored || gateway.planted(.refusedLetterSettled) {
             window = min(window + 1, DeadLetterOutbox.windowLimit)
             backoff = DeadLetterOutbox.backoff.lowerBound
             publisher.stored(item.deadLetter, by: group)

@@ -49,7 +49,11 @@ package final class DeadLetterPublisher: GatewayFeature {
     package init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
     package func handle(_ event: GatewayEvent) {
-        if case .deadLettersWait(let group) = event { serve(group) } else if case .tick(let now) = event { tick(now: now) }
+        if case .deadLettersWait(let group) = event {
+            serve(group)
+        } else if case .tick(let now) = event {
+            tick(now: now)
+        }
     }
 
     private func serve(_ group: GroupID) {
@@ -191,7 +195,7 @@ package final class DeadLetterPublisher: GatewayFeature {
                 continue
             }
             guard !existing.storedIn.contains(queue) else { continue }
-            if gateway.planted(.buriesEarly) {
+            if gateway.planted(.buriedEarly) {
                 deadLetter.routed.withParts(of: existing.message) { _ = targets.target(queue, gateway).publish($0, $1) }
                 continue
             }

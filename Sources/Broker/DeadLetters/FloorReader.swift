@@ -35,7 +35,7 @@ struct FloorReader {
 
     mutating func readIfDue(from handle: QueueHandle, in session: SessionID) {
         guard settledBeforeRead == nil, settledCount >= FloorReader.settledPerRead,
-            !handle.gateway.planted(.sendsNoFloor)
+            !handle.gateway.planted(.floorNotSent)
         else { return }
         (settledBeforeRead, settledCount) = (settled, 0)
         handle.client.readFloor(session)

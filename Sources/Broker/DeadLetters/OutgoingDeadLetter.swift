@@ -70,7 +70,7 @@ struct OutgoingDeadLetter {
         if envelope.routingProperties?.headers?["x-cancel"]?.isTruthy == true {
             targets.queues.removeAll { gateway.node.topology.replacesJobs(in: $0) }
         }
-        if gateway.planted(.dropsDueMessages) { targets.queues = [] }
+        if gateway.planted(.delayedMessageDropped) { targets.queues = [] }
         (routing, death, trace) = (DeadLetterRouting(keys: [key] + otherKeys, targets: targets), nil, nil)
         let head = DelayedRoute.head(of: envelope, scan, with: nil)
         routed = RoutedDeadLetter(

@@ -31,14 +31,16 @@ package class GatewayContext {
     package var tracing = Tracing()
     package var statistics = Statistics()
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
-    package var planted = BugSwitch<BrokerBug>()
+    package var planted = BugSwitch()
 
     init(
         _ node: any BrokerNode, _ configuration: BrokerConfiguration, _ logger: Logger, loop: UInt16,
         _ connectionCount: ConnectionCount, seed: UInt64, now: Instant
     ) {
         self.node = node
-        (self.configuration, self.logger, self.connectionCount, self.now) = (configuration, logger, connectionCount, now)
+        (self.configuration, self.logger, self.connectionCount, self.now) = (
+            configuration, logger, connectionCount, now
+        )
         id = GatewayID(node: node.nodeID, loop: loop)
         largeBodies = LargeBodies(configuration.resourceLimits, loops: configuration.eventLoops)
         identifiers = IdentifierSource(seed: seed)

@@ -42,7 +42,8 @@ extension GatewayLoop {
 
     private func hasConsumer(of stream: GroupID) -> Bool {
         channels.values.contains { channel in
-            channel.subscriptions.consumers.contains { $0.feed?.stream == stream } || channel.streams?.consumes(stream) == true
+            channel.subscriptions.consumers.contains { $0.feed?.stream == stream }
+                || channel.streams?.consumes(stream) == true
         }
     }
 }

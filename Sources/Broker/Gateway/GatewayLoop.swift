@@ -45,7 +45,8 @@ package final class GatewayLoop: GatewayContext {
     ///   - seed: entropy for generated names.
     ///   - now: the current time, because clients may connect before the first tick.
     package init(
-        node: any BrokerNode, configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)? = nil, logger: Logger, loop: UInt16 = 0,
+        node: any BrokerNode, configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)? = nil, logger: Logger,
+        loop: UInt16 = 0,
         connectionCount: ConnectionCount = ConnectionCount(), seed: UInt64, now: Instant
     ) {
         alarms = Alarms(configuration, clientMemory: connectionCount.memory)

@@ -1,5 +1,6 @@
 import Gateway
 import Logging
+import Loops
 import NodeTypes
 import Primitives
 import Replication

@@ -25,7 +25,7 @@ package final class MetadataRequests {
     /// The callers that share the metadata check that starts at the end of this tick.
     private var pendingChecks: [(Bool) -> Void] = []
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
-    package var planted = BugSwitch<BrokerBug>()
+    package var planted = BugSwitch()
 
     /// - Parameter node: must outlive this.
     init(
@@ -53,7 +53,7 @@ package final class MetadataRequests {
         }
         // A failed leader may have applied a removal of which no grantor knows yet.
         let hasLeader = shard.topologyLeader.map(shard.isUp) ?? false
-        let isCurrent = leases.isHeld && hasLeader && shard.topology.isLeased(command) || planted(.repeatsUnconfirmed)
+        let isCurrent = leases.isHeld && hasLeader && shard.topology.isLeased(command) || planted(.staleRepeatAnswered)
         if isCurrent { answerOrPropose(true) } else { confirm(answerOrPropose) }
     }
 
@@ -102,13 +102,13 @@ package final class MetadataRequests {
             shard.metadataQueries.answer(request)
             node.setNeedsFlush()
         }
-        if planted(.reportsForMainLoop) { report() } else { whenAllApplied(report) }
+        if planted(.answeredForMainLoop) { report() } else { whenAllApplied(report) }
     }
 
     private func answer(_ completedProposals: [(Proposal, TopologyOutcome)]) {
         var answers: [() -> Void] = []
         for (proposal, outcome) in completedProposals {
-            guard !planted(.answersAlone) else {
+            guard !planted(.answeredByOne) else {
                 proposal.completion(.success(outcome))
                 continue
             }
@@ -132,8 +132,9 @@ package final class MetadataRequests {
 
     /// A repeated route waits for its fence too, because the original may not have been answered yet.
     private func fencedAnswer(to proposal: Proposal, _ outcome: TopologyOutcome) -> () -> Void {
-        let route = planted(.bindsUnfenced) ? nil : NewRoute(requestedBy: proposal.command, in: shard.topology)
-        let revealsRemoval = !proposal.isRepetition && proposal.command.mayRevealRemoval && !planted(.removesUnfenced)
+        let route = planted(.boundBeforeFence) ? nil : NewRoute(requestedBy: proposal.command, in: shard.topology)
+        let revealsRemoval =
+            !proposal.isRepetition && proposal.command.mayRevealRemoval && !planted(.unboundBeforeFence)
         return { [leases, removal = revealsRemoval ? leases.removalBarrier : .zero] in
             // Look the route up only now, because a repetition can arrive before `leases` has heard of the original.
             leases.whenRoutesFenced(through: max(route.map(leases.barrier) ?? .zero, removal)) {

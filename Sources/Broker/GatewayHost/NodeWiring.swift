@@ -1,4 +1,7 @@
+import DeadLetters
+import Editing
 package import Gateway
+package import Loops
 import Primitives
 import Replication
 package import Topology

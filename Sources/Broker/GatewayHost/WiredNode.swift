@@ -1,5 +1,6 @@
 package import Gateway
 package import Logging
+import Loops
 package import NodeTypes
 package import Primitives
 package import QueueClient

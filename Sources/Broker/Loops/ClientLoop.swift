@@ -43,7 +43,8 @@ final class ClientLoop {
     ///   - main: handles this loop's requests on the main loop.
     init(
         gatewayID: GatewayID, incarnation: Incarnation, topology: Topology, members: [NodeID],
-        configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)?, connectionCount: ConnectionCount, executor: any LoopExecutor,
+        configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)?, connectionCount: ConnectionCount,
+        executor: any LoopExecutor,
         main: LoopConfined<([LoopRequest]) -> Void>, logger: Logger, now: Instant
     ) {
         nodeID = gatewayID.node
@@ -127,7 +128,7 @@ final class ClientLoop {
 extension ClientLoop: BrokerNode {
     /// Only the main loop knows leaders; it answers with an event. Guessing could pick a member that is cut off.
     func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
-        if gateway?.planted(.guessesLeader) == true, let members = topology.queue(group: group)?.members,
+        if gateway?.planted(.leaderGuessed) == true, let members = topology.queue(group: group)?.members,
             !members.contains(nodeID)
         {
             return (members.first(where: isUp), .zero)

@@ -27,7 +27,8 @@ package final class GatewayLoops {
     ///   - main: the loop that all calls are made on.
     ///   - others: the node's other event loops.
     package init(
-        node: any BrokerNode, configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)?, main: any LoopExecutor, others: [any LoopExecutor],
+        node: any BrokerNode, configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)?,
+        main: any LoopExecutor, others: [any LoopExecutor],
         logger: Logger, seed: UInt64, now: Instant
     ) {
         mainLoop = main
@@ -38,7 +39,8 @@ package final class GatewayLoops {
             connectionCount: connectionCount, seed: seed, now: now)
         channels = others.enumerated().map { [connectionCount] index, other in
             LoopChannel(
-                node: node, loop: UInt16(index + 1), configuration: configuration, bridge: bridge, connectionCount: connectionCount,
+                node: node, loop: UInt16(index + 1), configuration: configuration, bridge: bridge,
+                connectionCount: connectionCount,
                 executor: other, mainLoop: main, logger: logger, now: now)
         }
     }

@@ -38,7 +38,8 @@ final class LoopChannel {
     ///   - loop: the client loop's number within the node, from 1.
     ///   - executor: runs the client loop.
     init(
-        node: any BrokerNode, loop: UInt16, configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)?, connectionCount: ConnectionCount,
+        node: any BrokerNode, loop: UInt16, configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)?,
+        connectionCount: ConnectionCount,
         executor: any LoopExecutor, mainLoop: any LoopExecutor, logger: Logger, now: Instant
     ) {
         self.node = node
@@ -52,7 +53,8 @@ final class LoopChannel {
         executor.execute { [client] in
             client.value = ClientLoop(
                 gatewayID: gatewayID, incarnation: incarnation, topology: topology, members: members,
-                configuration: configuration, bridge: bridge, connectionCount: connectionCount, executor: executor, main: main,
+                configuration: configuration, bridge: bridge, connectionCount: connectionCount, executor: executor,
+                main: main,
                 logger: logger, now: now)
         }
     }

@@ -7,7 +7,7 @@ package import Primitives
 package struct NodeLog<D: Disk>: Sendable {
     package let disk: D
     package let configuration: LogConfiguration
-    package var directoryID: StoreID { identity.directoryID }
+    package var directoryID: DirectoryID { identity.directoryID }
     /// The node's start counter, which increases each time the log is opened.
     package var incarnation: Incarnation { identity.incarnation }
 

@@ -16,7 +16,7 @@ package final class MQTTStoreService: MachineService {
     /// it.
     package var workLimit = MQTTStoreWork.limit
     /// The bug that the simulator has planted. `planted(…)` is always false in a server.
-    package var planted = BugSwitch<MQTTBug>()
+    package var planted = BugSwitch()
 
     package init(host: MachineHost) { self.host = host }
 

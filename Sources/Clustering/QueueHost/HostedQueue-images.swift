@@ -67,7 +67,7 @@ extension HostedQueue {
         let hold = leadership?.hold.flatMap { $0.id == holdID ? $0 : nil }
         hold?.imageID = id
         var ranges = machine.liveRanges
-        if let inTransit = hold?.inTransit, !service.planted(.omitsMessagesInTransit) {
+        if let inTransit = hold?.inTransit, !service.planted(.transitNotSaved) {
             ranges = inTransit.merged(with: ranges)
         }
         let (lead, time) = (clockLead, replica.time.milliseconds)

@@ -69,7 +69,7 @@ extension HostedQueue {
         defer {
             if self.leadership?.autoDeletion?.end != .open { setDeletionTimer(at: retryTime) }
         }
-        if !machine.isSealed && !service.planted(.endsLeasesUnsealed) {
+        if !machine.isSealed && !service.planted(.leaseNotSealed) {
             leadership.autoDeletion?.end = .sealing
             return propose { $0.sealUnused() }
         }

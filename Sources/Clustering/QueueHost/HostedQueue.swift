@@ -157,7 +157,7 @@ final class HostedQueue: HostedMachine {
         machine = restored
         departures = Departures(restoring: restored)
         #if TEST_HOOKS
-            if service.streams.planted(.forgetsSequences) { machine.forgetStreamSequences() }
+            if service.streams.planted(.snapshotForgetsSequences) { machine.forgetStreamSequences() }
         #endif
         if machine.stream != nil { hostedStream().restored() }
         storage.makeDormant()
@@ -318,7 +318,7 @@ final class HostedQueue: HostedMachine {
     func replaySpools() {
         guard replica.isServing, let leadership else { return }
         let batches = leadership.spoolReplay.run(for: replica.group, on: host)
-        for batch in batches where !service.planted(.dropsOrphanedSpools) { replica.propose(Proposal(batch)) }
+        for batch in batches where !service.planted(.spoolDropped) { replica.propose(Proposal(batch)) }
     }
 
     private func proposePortCommands(_ leadership: QueueLeadership) {
@@ -342,7 +342,7 @@ final class HostedQueue: HostedMachine {
     func proposeVersionAndRules() {
         guard let leadership else { return }
         let topology = host.topology
-        let isNewest = topology.isEnabled(.largeTransactions) || service.planted(.ignoresFeatureLevel)
+        let isNewest = topology.isEnabled(.largeTransactions) || service.planted(.featureGateRemoved)
         let newestVersion: UInt32 = isNewest ? 9 : HostedQueue.floorVersion
         // Below the floor, the node may go back to a release that would ignore the upgrade.
         if topology.hasReachedFloor, max(machine.version, leadership.proposedVersion) < newestVersion {

@@ -32,7 +32,7 @@ extension QueueService {
             else { continue }
             let count = queue.rememberedKeyCount
             var keptCount = host.topology.deduplication(of: record).isActive ? ceiling : 0
-            if planted(.cutsAllKeysAlike) && keptCount < .max { keptCount = min(keptCount, count / 4 * 3) }
+            if planted(.keysCutAlike) && keptCount < .max { keptCount = min(keptCount, count / 4 * 3) }
             guard keptCount < count else { continue }
             queue.replica.wake()
             queue.propose { $0.forgetKeys(keeping: UInt32(clamping: keptCount)) }

@@ -37,7 +37,7 @@ package final class QueueService: MachineService {
     }
 
     /// The bug that the simulator has planted. `planted(…)` is always false in a server.
-    var planted = BugSwitch<QueueHostBug>()
+    var planted = BugSwitch()
 
     package init(host: MachineHost) {
         self.host = host
@@ -58,7 +58,7 @@ package final class QueueService: MachineService {
     package func replicaRemoved(_ group: GroupID) { streams.remove(group) }
 
     package func prepareToInstall(_ state: any GroupState, in group: GroupID, then done: @escaping (Bool) -> Void) {
-        guard let snapshot = (state as? QueueMachine)?.stream, !streams.planted(.installsWithoutRecords) else {
+        guard let snapshot = (state as? QueueMachine)?.stream, !streams.planted(.installWithoutRecords) else {
             return done(true)
         }
         streams.replica(of: group).repair.fetch(snapshot, then: done)
@@ -67,6 +67,11 @@ package final class QueueService: MachineService {
     package func machine(of group: GroupID) -> QueueMachine? { queues[group]?.machine }
 
     /// Returns what the queues have produced since the last call. To be called after each `Shard.flush`.
+    #if TEST_HOOKS
+        package func plant(_ bug: PlantedBug) { planted.activeBug = bug }
+        package func plantInMachines(_ bug: BugSwitch) { for queue in queues.values { queue.machine.planted = bug } }
+    #endif
+
     package var monitor: QueueMonitor { QueueMonitor(service: self) }
 
     package func takeOutput() -> QueueOutput {

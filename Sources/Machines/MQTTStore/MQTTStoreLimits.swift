@@ -41,31 +41,3 @@ package struct Interest: OptionSet, Hashable, Sendable {
 
     package init(isKept: Bool) { self = isKept ? .kept : .transient }
 }
-
-/// A bug that the simulator plants to test its checks.
-package enum MQTTBug: Sendable {
-    /// PUBACK is sent before the store has the message.
-    case acknowledgesEarly
-    /// A session forgets the QoS 2 packet identifiers that it has received when its client reconnects.
-    case forgetsPacketIDs
-    /// PUBREL is sent although the store does not know that the client has received the message.
-    case releasesEarly
-    /// Packet identifiers start at 1 on every connection.
-    case renumbersDeliveries
-    /// The clients of a lost node are disconnected without their wills.
-    case losesWills
-    /// SUBACK is sent before the other nodes know the subscription.
-    case subscribesLocally
-    /// A node does not close its connection when another node claims the client identifier.
-    case ignoresClaims
-    /// CONNACK is sent before the will of the client's previous connection has been forwarded.
-    case acceptsBeforeWill
-    /// A subscriber reads the retained messages without waiting for those that other nodes are storing.
-    case readsRetainedEarly
-    /// Clean subscribers stay connected although messages for them may have been lost between nodes.
-    case hidesGaps
-    /// An abandoned session stays although it is full.
-    case keepsAbandonedSessions
-    /// The later messages of an MQTT 3 client are accepted after a full queue has refused one.
-    case passesRefusedMessage
-}

@@ -20,7 +20,7 @@ extension RaftCore {
     public mutating func campaign(into ready: inout RaftReady) {
         guard canCampaign, leader == nil, role != .leader else { return }
         if role == .candidate && durableHardState != hardState { return }
-        if planted(.skipsPreVote) { return becomeCandidate(isTransfer: false, into: &ready) }
+        if planted(.noPreVote) { return becomeCandidate(isTransfer: false, into: &ready) }
         preVotes = Ballot(term: term.next)
         setRole(.preCandidate, into: &ready)
         for node in configuration.voters where node != id {
@@ -64,7 +64,7 @@ extension RaftCore {
             mayVote && isInConfiguration && message.term > term
             && isUpToDate(lastIndex: message.lastIndex, lastTerm: message.lastTerm)
             && !(role == .preCandidate && outranks(message, from: node))
-        let isGranted = isEligible && (leader == nil || planted(.ignoresLeader))
+        let isGranted = isEligible && (leader == nil || planted(.leaderNotHeldOnTo))
         refusedPreVote = isEligible && !isGranted ? RefusedPreVote(node: node, message: message) : nil
         if isGranted && role == .preCandidate {
             // Yield to the better candidate, or both would vote for themselves and split the vote.
@@ -147,7 +147,7 @@ extension RaftCore {
         precondition(role != .leader, "a leader campaigns without stepping down")
         invariant(canCampaign, "only a replica that may vote and lead becomes a candidate")
         enterTerm(
-            eligibility.mustSkipNextTerm && !planted(.reusesTerm) ? term.next.next : term.next, vote: id, into: &ready)
+            eligibility.mustSkipNextTerm && !planted(.termReused) ? term.next.next : term.next, vote: id, into: &ready)
         setLeader(nil, into: &ready)
         votes = Ballot(term: term)
         voterLogEnds = []
@@ -163,7 +163,7 @@ extension RaftCore {
                 send(voteRequest, to: node, into: &ready)
             }
         }
-        if planted(.countsUnsyncedVote), let ownVoterIndex { votes.record(ownVoterIndex, isGranted: true) }
+        if planted(.unsyncedVoteCounts), let ownVoterIndex { votes.record(ownVoterIndex, isGranted: true) }
     }
 
     /// Whether the committed configuration or a later one includes this replica. If not, the replica is either not
@@ -172,7 +172,7 @@ extension RaftCore {
     var isInConfiguration: Bool {
         if ownVoterIndex != nil { return true }
         let configurationsInForce =
-            planted(.countsDismissed) ? configurationLog.all[...] : configurationLog.inForce(from: commit)
+            planted(.dismissedCopyCounts) ? configurationLog.all[...] : configurationLog.inForce(from: commit)
         return configurationsInForce.contains {
             $0.configuration.voters.contains(id) || $0.configuration.learners.contains(id)
         }
@@ -181,14 +181,14 @@ extension RaftCore {
     /// Whether this replica is in its newest configuration, so that the leader may count its acknowledgements. If a
     /// node is removed and added again, replies from its old replica must not count for the new one.
     var isCounted: Bool {
-        guard !planted(.countsDismissed) else { return isInConfiguration }
+        guard !planted(.dismissedCopyCounts) else { return isInConfiguration }
         return ownVoterIndex != nil || configuration.learners.contains(id)
     }
 
     mutating func onVote(_ message: Vote, from node: NodeID, into ready: inout RaftReady) {
         forgetLeaderThatCampaigns(node, term: message.term, into: &ready)
         if message.term > term {
-            if leader != nil && !message.isTransfer && !planted(.ignoresLeader) {
+            if leader != nil && !message.isTransfer && !planted(.leaderNotHeldOnTo) {
                 // Leader stickiness: while a leader is known, do not even raise the term (thesis, section 4.2.3).
                 sendVoteReply(message, from: node, isGranted: false, into: &ready)
                 announceLeader(to: node, into: &ready)
@@ -199,7 +199,7 @@ extension RaftCore {
         let isGranted =
             mayVote && isInConfiguration && message.term == term && (vote == node || (vote == nil && leader == nil))
             && (isUpToDate(lastIndex: message.lastIndex, lastTerm: message.lastTerm)
-                || (message.isTransfer && planted(.transfersBlindly)))
+                || (message.isTransfer && planted(.blindTransfer)))
         if isGranted && vote == nil {
             hardState.vote = node
             ready.hardState = hardState
@@ -241,7 +241,7 @@ extension RaftCore {
         if votes.grantedCount >= configuration.quorum { becomeLeader(into: &ready) }
     }
 
-    var isOwnVoteDurable: Bool { durableHardState == hardState || planted(.countsUnsyncedVote) }
+    var isOwnVoteDurable: Bool { durableHardState == hardState || planted(.unsyncedVoteCounts) }
 
     private mutating func recordVote(at position: Int, isGranted: Bool, into ready: inout RaftReady) {
         invariant(role == .candidate || role == .preCandidate, "a follower or leader has no open candidacy")

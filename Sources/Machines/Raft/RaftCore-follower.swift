@@ -43,7 +43,7 @@ extension RaftCore {
                 reject(message, to: node, into: &ready)
                 return
             }
-            guard ownTerm == message.prevTerm || planted(.joinsBlindly) else {
+            guard ownTerm == message.prevTerm || planted(.blindAppend) else {
                 guard message.prevIndex > commit else {
                     ready.violations.append(.conflictBelowCommit(node: node, index: message.prevIndex))
                     return
@@ -61,7 +61,7 @@ extension RaftCore {
         while index <= last, let ownTerm = log.term(at: index), ownTerm == message.entriesTerm {
             index = min(log.endOfTerm(at: index), last).next
         }
-        if planted(.truncatesMatching) { index = min(index, max(message.prevIndex, commit, log.baseIndex).next) }
+        if planted(.matchingEntriesTruncated) { index = min(index, max(message.prevIndex, commit, log.baseIndex).next) }
         let hasNewEntries = index <= last
         if hasNewEntries {
             guard message.entriesTerm >= (log.term(at: index - 1) ?? .zero) else {
@@ -86,7 +86,7 @@ extension RaftCore {
         matchedIndex = max(matchedIndex, last)
         if let limit = unverifiedAfter { markUnverified(after: max(limit, last)) }
         leaderCommit = message.commit
-        let newCommit = min(message.commit, planted(.commitsUnverified) ? log.lastIndex : matchedIndex)
+        let newCommit = min(message.commit, planted(.unverifiedCommit) ? log.lastIndex : matchedIndex)
         if newCommit > commit {
             commit = newCommit
             ready.commit = newCommit
@@ -102,7 +102,7 @@ extension RaftCore {
         precondition(index > commit, "a committed entry would be dropped")
         log.truncate(from: index)
         configurationLog.truncate(from: index)
-        if !planted(.countsOverwrittenWrites) {
+        if !planted(.overwrittenWriteCounts) {
             durableIndex = min(durableIndex, log.lastIndex)
             lastIndexAtTermStart = min(lastIndexAtTermStart, log.lastIndex)
         }

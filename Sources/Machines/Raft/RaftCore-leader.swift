@@ -30,8 +30,8 @@ extension RaftCore {
         _ next: RaftConfiguration, into ready: inout RaftReady
     ) throws(ConfigurationRefusal) -> LogIndex {
         guard role == .leader, transferTarget == nil else { throw .notLeading }
-        guard commit >= termStart || planted(.changesBeforeBarrier) else { throw .notCommittedInTerm }
-        guard configurationIndex <= commit || planted(.changesTwice) else { throw .changeUnderWay }
+        guard commit >= termStart || planted(.changeBeforeBarrier) else { throw .notCommittedInTerm }
+        guard configurationIndex <= commit || planted(.twoChangesAtOnce) else { throw .changeUnderWay }
         guard configuration.isOneStep(to: next) else { throw .notOneStep }
         guard next.voters.allSatisfy({ configuration.voters.contains($0) || isCounted($0) }) else { throw .notCaughtUp }
         let index = appendLeaderEntries(count: 1, into: &ready)
@@ -43,7 +43,7 @@ extension RaftCore {
 
     /// Whether a learner has acknowledged the newest configuration. If promoted earlier, it might refuse to vote.
     private func isCounted(_ learner: NodeID) -> Bool {
-        planted(.promotesAtOnce) || progress(of: learner).map { $0.commitMatch >= configurationIndex } ?? false
+        planted(.earlyPromotion) || progress(of: learner).map { $0.commitMatch >= configurationIndex } ?? false
     }
 
     /// Reports that the peer link to `node` and all messages in flight were lost. Replication resumes after the last
@@ -59,7 +59,7 @@ extension RaftCore {
     /// trip if the node's log is intact. Sends nothing; call `retransmit` for that.
     /// - Parameter isSameDirectory: false for another data directory, to which earlier acknowledgements do not apply.
     public mutating func peerRestarted(_ node: NodeID, isSameDirectory: Bool = true) {
-        guard let peer = peerIndex(node), !planted(.trustsRestarted) else { return }
+        guard let peer = peerIndex(node), !planted(.olderCopyTrusted) else { return }
         peers[peer].restarted(isSameDirectory: isSameDirectory, base: log.baseIndex)
     }
 
@@ -376,9 +376,9 @@ extension RaftCore {
         var newCommit = commit
         if countsItself { raiseCommitCandidate(leaderMatchIndex, for: &newCommit) }
         for peer in peers where counts(peer) { raiseCommitCandidate(peer.commitMatch, for: &newCommit) }
-        guard newCommit > commit, newCommit >= termStart || planted(.countsEarlierTerms) else { return }
+        guard newCommit > commit, newCommit >= termStart || planted(.commitOldTermByCounting) else { return }
         invariant(
-            log.term(at: newCommit) == term || planted(.countsEarlierTerms) || planted(.countsOverwrittenWrites),
+            log.term(at: newCommit) == term || planted(.commitOldTermByCounting) || planted(.overwrittenWriteCounts),
             "a leader commits by counting replicas only for an entry of its own term")
         commit = newCommit
         ready.commit = newCommit
@@ -390,11 +390,11 @@ extension RaftCore {
     }
 
     /// The leader's own match index for the commit quorum: its last durable entry.
-    private var leaderMatchIndex: LogIndex { planted(.countsUnwritten) ? log.lastIndex : durableIndex }
+    private var leaderMatchIndex: LogIndex { planted(.unwrittenEntryCounts) ? log.lastIndex : durableIndex }
 
-    private var countsItself: Bool { ownVoterIndex != nil || planted(.countsItselfRemoved) }
+    private var countsItself: Bool { ownVoterIndex != nil || planted(.removedLeaderCountsItself) }
 
-    private func counts(_ peer: Progress) -> Bool { peer.isVoter || planted(.countsLearners) }
+    private func counts(_ peer: Progress) -> Bool { peer.isVoter || planted(.learnerCounts) }
 
     /// Raises the candidate commit index `newCommit` to `index` if a quorum has stored that entry.
     private func raiseCommitCandidate(_ index: LogIndex, for newCommit: inout LogIndex) {
@@ -407,7 +407,7 @@ extension RaftCore {
     /// Sends `timeoutNow` once the transfer target has the whole log.
     mutating func continueTransfer(into ready: inout RaftReady) {
         guard role == .leader, !isTransferSent, let transferTarget, let peer = peerIndex(transferTarget),
-            peers[peer].match == log.lastIndex || planted(.transfersBlindly)
+            peers[peer].match == log.lastIndex || planted(.blindTransfer)
         else { return }
         invariant(peers[peer].isVoter, "a leadership is transferred only to a voter")
         isTransferSent = true

@@ -42,7 +42,7 @@ extension RaftCore {
         precondition(readRound == confirmedRound + 1, "more than one read round is in flight")
         var count = ownVoterIndex == nil ? 0 : 1
         for peer in peers where peer.isVoter && peer.acknowledgedReadRound >= readRound { count += 1 }
-        guard count >= configuration.quorum || planted(.readsWithoutEcho) else { return }
+        guard count >= configuration.quorum || planted(.unconfirmedRead) else { return }
         confirmedRound = readRound
         var answeredCount = 0
         while answeredCount < reads.count, reads[answeredCount].round != 0 {

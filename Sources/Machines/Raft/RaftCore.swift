@@ -102,7 +102,7 @@ public struct RaftCore: Sendable {
     var confirmedRound: UInt64 = 0
 
     /// The bug that the simulator injects to test its checkers. `planted(…)` is always false in a server.
-    package var planted = BugSwitch<RaftBug>()
+    package var planted = BugSwitch()
 
     /// Creates a follower with no known leader from recovered state.
     /// - Parameter configuration: the group's initial configuration.
@@ -144,7 +144,7 @@ public struct RaftCore: Sendable {
 
     /// A replica that no configuration lists, such as one on a replacement disk, is no learner and must not lead.
     private var leadsAsLearner: Bool {
-        eligibility.mayLeadAsLearner && (configuration.learners.contains(id) || planted(.leadsAsStranger))
+        eligibility.mayLeadAsLearner && (configuration.learners.contains(id) || planted(.strangerLeads))
     }
 
     /// Whether an uncommitted entry removes this replica from the voters. It may have the longest log, so that no other
@@ -263,7 +263,7 @@ public struct RaftCore: Sendable {
     /// truncation but not yet the second write. Reporting only the last of several completions is enough.
     public mutating func durable(term: Term, through index: LogIndex, into ready: inout RaftReady) {
         guard durableHardState.term == self.term, index > durableIndex,
-            log.term(at: index) == term || (planted(.countsOverwrittenWrites) && index <= log.lastIndex)
+            log.term(at: index) == term || (planted(.overwrittenWriteCounts) && index <= log.lastIndex)
         else { return }
         advanceDurable(to: index, into: &ready)
     }
@@ -285,7 +285,7 @@ public struct RaftCore: Sendable {
     private mutating func advanceDurable(to index: LogIndex, into ready: inout RaftReady) {
         invariant(durableHardState.term == term, "entries count as durable only after their term does")
         invariant(
-            index <= log.lastIndex || planted(.countsOverwrittenWrites), "truncated entries never count as durable")
+            index <= log.lastIndex || planted(.overwrittenWriteCounts), "truncated entries never count as durable")
         durableIndex = index
         if role == .leader {
             advanceCommit(into: &ready)
@@ -396,7 +396,7 @@ extension RaftCore {
     /// Whether a log that ends at (`lastTerm`, `lastIndex`) is at least as up to date as this one (Raft paper, 5.4.1).
     /// Both sides use their in-memory log, because it is durable before a grant is sent or a candidate leads.
     func isUpToDate(lastIndex: LogIndex, lastTerm: Term) -> Bool {
-        lastTerm > log.lastTerm || (lastTerm == log.lastTerm && lastIndex >= log.lastIndex) || planted(.votesBlindly)
+        lastTerm > log.lastTerm || (lastTerm == log.lastTerm && lastIndex >= log.lastIndex) || planted(.blindVote)
     }
 
     func peerIndex(_ node: NodeID) -> Int? {

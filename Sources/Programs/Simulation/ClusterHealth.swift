@@ -50,7 +50,9 @@ struct ClusterHealth: SimulationComponent {
                 else { return "\(group) has no replica on \(process.node)" }
                 guard state.mayVote, group != .topology || !awaitsVotelessReplicas(process) else { continue }
                 guard state.isVoter else {
-                    let awaitedDirectories = topology.returningStores.map { "\($0.directoryID): \($0.queues.sorted())" }
+                    let awaitedDirectories = topology.returningDirectories.map {
+                        "\($0.directoryID): \($0.queues.sorted())"
+                    }
                     return "\(process.node) does not vote in \(group); queues count on \(awaitedDirectories)"
                 }
                 let isComplete = members.allSatisfy { $0.role == .voter || !canVote($0.node, in: group) }
@@ -71,7 +73,7 @@ struct ClusterHealth: SimulationComponent {
     /// have lost their votes on the current disk.
     private func awaitsVotelessReplicas(_ process: SimulatedProcess) -> Bool {
         process.shard.readiness.votelessReplicas > 0
-            && topology.returningStores.contains { topology.owner(of: $0.directoryID) == process.node }
+            && topology.returningDirectories.contains { topology.owner(of: $0.directoryID) == process.node }
     }
 
     /// Whether every group has a running majority of voters without the `excluded` nodes.

@@ -32,7 +32,7 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case diskAway = "starts on an empty disk while the node's own was away"
     case diskReturn = "disks that came back"
     case secondLoss = "disks lost while another was away"
-    case retiredStore = "data directories refused permanently"
+    case retiredDirectory = "data directories refused permanently"
     case olderCopy = "data directories rolled back"
     case restoredSnapshot = "snapshots restored with any nodes down"
     case witnessedReboot = "reboots that a witness has confirmed"

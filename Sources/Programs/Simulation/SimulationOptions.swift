@@ -61,15 +61,16 @@ package struct SimulationOptions: Sendable {
         self.plant = plant
         self.losesRecords = losesRecords || plant == .lostRecordsVote
         self.hasStreams =
-            hasStreams || plant?.streamBug != nil || [.trimmedStream, .sharedLog, .stalledReplica].contains(scenario)
+            hasStreams || plant?.needsStreams == true
+            || [.trimmedStream, .sharedLog, .stalledReplica].contains(scenario)
         self.hasShovels = hasShovels || plant?.needsShovels == true
         self.hasMQTT =
-            hasMQTT || plant?.mqttBug != nil
+            hasMQTT || plant?.needsMQTT == true
             || [.mqttCutLink, .mqttIsolatedNode, .mqttSlowCommit, .mqttAbandoned, .mqttFullQueue].contains(scenario)
         self.hasAMQP10 = hasAMQP10 || plant?.needsAMQP10 == true
         self.hasTransactions = hasTransactions || plant?.needsTransactions == true
-        self.hasSingleMessages = hasSingleMessages || plant?.singleMessageBug != nil
-        self.hasWorkQueues = hasWorkQueues || hasSingleMessages || plant?.workQueueBug != nil
+        self.hasSingleMessages = hasSingleMessages || plant?.needsSingleMessages == true
+        self.hasWorkQueues = hasWorkQueues || hasSingleMessages || plant?.needsWorkQueues == true
         self.hasApplications = hasApplications || plant?.needsApplications == true
         self.hasMixedReleases = hasMixedReleases || plant == .featureGateRemoved
         self.leaderKills = leaderKills

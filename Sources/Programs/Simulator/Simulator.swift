@@ -16,13 +16,13 @@ struct Simulator: ParsableCommand {
 
     @OptionGroup var arguments: SimulatorArguments
 
-    private var plant: PlantedBug? { arguments.plant.flatMap { PlantedBug(rawValue: $0.text) } }
+    private var plant: PlantedBug? { arguments.plant?.bug }
 
     func run() throws {
         checksInvariants = plant == nil
         TrapReport.install()
         if arguments.listBugs {
-            for bug in PlantedBug.allCases { print(bug.rawValue) }
+            for bug in PlantedBug.allCases { print(bug.name) }
         } else if arguments.listScenarios {
             for scenario in Scenario.allCases { print(scenario.rawValue) }
         } else if let plant, let starts = arguments.census {
@@ -42,7 +42,7 @@ struct Simulator: ParsableCommand {
             if let failure = result.failure {
                 let reason = "\(failure.invariant): \(failure.detail)"
                 guard let plant else { try fail(seed, "\(reason) (at \(seconds(failure.time)) s)") }
-                if plant.isCaught(by: failure) { return print("seed \(seed) caught \(plant.rawValue): \(reason)") }
+                if plant.isCaught(by: failure) { return print("seed \(seed) caught \(plant.name): \(reason)") }
                 print("seed \(seed) violated an invariant other than '\(plant.invariant)': \(reason)")
                 continue
             }
@@ -56,7 +56,7 @@ struct Simulator: ParsableCommand {
         print(summary.text)
         report(coverage)
         if let plant {
-            print("\(plant.rawValue) was not caught")
+            print("\(plant.name) was not caught")
             throw ExitCode.failure
         }
     }
@@ -80,7 +80,7 @@ struct Simulator: ParsableCommand {
         let names = invariants.sorted { ($1.value, $0.key) < ($0.value, $1.key) }.map { "\($0.key) \($0.value)" }
         let median = counts.isEmpty ? "-" : "\(counts[counts.count / 2])"
         print(
-            "census \(plant.rawValue): caught \(counts.count) of \(starts), median \(median) seeds, "
+            "census \(plant.name): caught \(counts.count) of \(starts), median \(median) seeds, "
                 + "most \(counts.last ?? 0); " + names.joined(separator: ", "))
         if counts.count < starts { throw ExitCode.failure }
     }
@@ -169,7 +169,7 @@ struct Simulator: ParsableCommand {
         if let scenario = arguments.scenario { command += " --scenario \(scenario.text)" }
         if let count = arguments.idleQueues { command += " --idle-queues \(count)" }
         if let cost = arguments.workCost { command += " --work-cost \(cost)" }
-        if let plant { command += " --plant \(plant.rawValue)" }
+        if let plant { command += " --plant \(plant.name)" }
         print("replay: \(command)")
     }
 

@@ -27,7 +27,7 @@ package struct SimulatorArguments: ParsableArguments {
     package var checkDeterminism = false
 
     @Option(help: "Plant a known bug in the simulated cluster; see --list-bugs.")
-    package var plant: BugName?
+    package var plant: BugArgument?
 
     @Option(help: "With --plant: count the seeds needed to catch the bug, from this many starting points.")
     package var census: Int?
@@ -168,4 +168,16 @@ package struct VirtualTime: ExpressibleByArgument, CustomStringConvertible, Send
     }
 
     package var description: String { "\(interval.nanoseconds / 1_000_000)ms" }
+}
+
+package struct BugArgument: ExpressibleByArgument, Sendable {
+    package static var allValueStrings: [String] { PlantedBug.allCases.map(\.name) }
+    package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }
+
+    package let bug: PlantedBug
+
+    package init?(argument: String) {
+        guard let bug = PlantedBug.allCases.first(where: { $0.name == argument }) else { return nil }
+        self.bug = bug
+    }
 }

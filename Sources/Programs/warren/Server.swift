@@ -311,7 +311,7 @@ extension ConfiguredNode {
 }
 
 extension ServerConfiguration {
-    func record(of localNode: ConfiguredNode, directoryID: StoreID) -> NodeRecord {
+    func record(of localNode: ConfiguredNode, directoryID: DirectoryID) -> NodeRecord {
         NodeRecord(
             id: localNode.id, name: "\(localNode.name)@\(localNode.address.host)", directoryID: directoryID,
             peerAddress: "\(localNode.address)",

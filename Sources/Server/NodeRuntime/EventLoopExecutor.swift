@@ -1,4 +1,5 @@
 import Gateway
+import Loops
 package import NIOCore
 package import Primitives
 import Replication

@@ -1,6 +1,7 @@
 package import Gateway
 import GatewayHost
 import Logging
+import Loops
 package import NIOCore
 import Primitives
 import Replication

@@ -1,6 +1,7 @@
 package import Gateway
 package import GatewayHost
 package import Logging
+import Loops
 package import NIOCore
 import NodeTypes
 package import Primitives
@@ -66,7 +67,8 @@ package final class NodeBroker {
     ///   - onFailure: called with the reason for a fatal error. The process must exit.
     ///   - onRestart: called with the reason when the process must be restarted.
     package init(
-        replication: ReplicationNode, configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)? = nil, record: NodeRecord,
+        replication: ReplicationNode, configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)? = nil,
+        record: NodeRecord,
         defaults: TopologyBootstrap, loops: any EventLoopGroup, logger: Logger,
         onFailure: @escaping (String) -> Void, onRestart: @escaping (String) -> Void
     ) {

@@ -54,7 +54,7 @@ package struct ShardView {
     package var topologyLeader: NodeID? { shard.topologyLeader }
     package var metadataVoters: [NodeID] { shard.metadataVoters }
     package var chosenVoters: [NodeID]? { shard.chosenVoters }
-    package func registeredDirectory(of node: NodeID) -> StoreID? { shard.registeredDirectory(of: node) }
+    package func registeredDirectory(of node: NodeID) -> DirectoryID? { shard.registeredDirectory(of: node) }
     package func blockingReason(to feature: ClusterFeature) -> String? { shard.blockingReason(to: feature) }
 }
 

@@ -1,3 +1,4 @@
+import DeadLetters
 import Gateway
 import GatewayHost
 import LogStore

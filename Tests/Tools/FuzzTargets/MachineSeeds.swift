@@ -120,7 +120,7 @@ enum MachineSeeds {
         .setPermissions(user: "ann", vhost: "v", configure: "^a", write: ".*", read: "(b|c)+"),
         .registerNode(
             NodeRecord(
-                id: NodeID(1), name: "a@h", directoryID: StoreID(high: 1, low: 2), peerAddress: "127.0.0.1:25672",
+                id: NodeID(1), name: "a@h", directoryID: DirectoryID(high: 1, low: 2), peerAddress: "127.0.0.1:25672",
                 clientAddress: "127.0.0.1:5672", managementAddress: "127.0.0.1:15672")),
         .nodeIncarnation(NodeID(1), Incarnation(2)),
         .declareExchange(
@@ -143,10 +143,10 @@ enum MachineSeeds {
         .raiseFeatureLevel(.newest),
         .storesReached([
             LogHighWaterMark(
-                node: NodeID(1), directoryID: StoreID(high: 1, low: 2), incarnation: Incarnation(2), frame: 7)
+                node: NodeID(1), directoryID: DirectoryID(high: 1, low: 2), incarnation: Incarnation(2), frame: 7)
         ]),
-        .replaceStore(NodeID(1), StoreID(high: 1, low: 2), by: StoreID(high: 3, low: 4)),
-        .storeLeft(StoreID(high: 1, low: 2), queues: [8]),
+        .replaceDirectory(NodeID(1), DirectoryID(high: 1, low: 2), by: DirectoryID(high: 3, low: 4)),
+        .directoryLeft(DirectoryID(high: 1, low: 2), queues: [8]),
         .connectionClosed(ConnectionOwner(node: NodeID(1), incarnation: Incarnation(2), connection: 9)),
         .unbind(Binding(vhost: "/", source: "e", destination: .queue("q"), routingKey: "a.*.#")),
         .nodeLost(NodeID(1), Incarnation(2)),

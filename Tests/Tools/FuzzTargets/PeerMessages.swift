@@ -43,7 +43,7 @@ enum PeerMessages {
         case .reachableNodes:
             let count = (try? Connectivity.decode(content))?.count
             promise(count.map { $0 * 2 <= content.count } ?? true, "each node has its bytes")
-        case .storeHistories:
+        case .startHistories:
             guard let message = try? StartHistoryMessage(decoding: content) else { return }
             _ = message.startHistories.merged(with: message.startHistories.startsWithEntries)
             promiseRoundTrip(message, "the histories of data directories") { message in

@@ -80,7 +80,8 @@ enum PeerSeeds {
 
     private static let descriptor = GroupDescriptor(
         members: (1...4).map {
-            .init(node: NodeID($0), directoryID: StoreID(high: 1, low: UInt64($0)), role: $0 == 4 ? .learner : .voter)
+            .init(
+                node: NodeID($0), directoryID: DirectoryID(high: 1, low: UInt64($0)), role: $0 == 4 ? .learner : .voter)
         }, preferredLeader: NodeID(2))
 
     private static func noop(_ index: UInt64) -> Entry {
@@ -99,7 +100,7 @@ enum PeerSeeds {
                 (.leadershipRequest, Bytes([UInt8](repeating: 1, count: 32))),
                 (.leaderAnnouncement, Bytes([UInt8](repeating: 1, count: 32))), (.logEndsRequest, Bytes()),
                 (.logEnds, Bytes([UInt8](repeating: 1, count: 50))), (.reachableNodes, Bytes([1, 0, 3, 0])),
-                (.storeHistories, Bytes([0, 1] + [UInt8](repeating: 1, count: 32))),
+                (.startHistories, Bytes([0, 1] + [UInt8](repeating: 1, count: 32))),
                 (.gateway, Bytes([UInt8(5)] + [UInt8](repeating: 1, count: 30))),
                 (.repair, encoded { $0.write(noop(7).bytes) }),
                 (

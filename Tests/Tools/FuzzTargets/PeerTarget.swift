@@ -1,3 +1,4 @@
+import NodeTypes
 import PeerLink
 import Primitives
 import Replication
@@ -92,7 +93,7 @@ enum PeerInput {
         guard let secret = PeerSecret("sesame") else { return nil }
         var parameters = PeerHandshake.Parameters(
             identity: PeerIdentity(
-                node: NodeID(node), directoryID: StoreID(high: 1, low: UInt64(node)), incarnation: Incarnation(1)),
+                node: NodeID(node), directoryID: DirectoryID(high: 1, low: UInt64(node)), incarnation: Incarnation(1)),
             cluster: ClusterID(high: 1, low: 2), kind: .data, secrets: [secret],
             listen: PeerAddress(host: "localhost", port: 1),
             nonce: Bytes([UInt8](repeating: UInt8(node), count: 32)))

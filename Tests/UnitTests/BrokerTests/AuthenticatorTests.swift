@@ -11,14 +11,15 @@ import Topology
         let name = "slow"
 
         func authorize(
-            _ user: String, _ request: LoginRequest, on gateway: GatewayLoop,
-            _ answer: @escaping GatewayLoop.LoginAnswer
+            _ user: String, _ request: LoginRequest, on gateway: GatewayContext,
+            _ answer: @escaping GatewayContext.LoginAnswer
         ) {
             answer(.failure(.unknownUser))
         }
 
-        func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer)
-        {
+        func authenticate(
+            _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+        ) {
             guard case .password(let user, let bytes) = request.credentials else {
                 return answer(.failure(.unknownUser))
             }

@@ -1,5 +1,6 @@
 import AMQP
 import Gateway
+import Loops
 import Primitives
 import Testing
 import Topology

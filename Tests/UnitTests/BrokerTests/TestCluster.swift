@@ -70,7 +70,7 @@ final class TestCluster {
         shardConfiguration.leaderReturnDelay = .seconds(86_400)
         adjust(&shardConfiguration)
         let members = (1...count).map {
-            GroupDescriptor.Member(node: NodeID($0), directoryID: StoreID(high: 1, low: UInt64($0)))
+            GroupDescriptor.Member(node: NodeID($0), directoryID: DirectoryID(high: 1, low: UInt64($0)))
         }
         nodes = members.map { member in
             let emptyDirectory = RecoveredDirectory(

@@ -2,6 +2,7 @@ import Gateway
 import GatewayHost
 import LogStore
 import Logging
+import Loops
 import NIOCore
 import NIOEmbedded
 import NodeRuntime
@@ -44,7 +45,10 @@ final class TestNode: WiredNode {
     var gateways: GatewayLoops { wiring.gateways }
     var gateway: GatewayLoop { gateways.main }
 
-    init(_ shard: Shard, in cluster: TestCluster, loops count: Int, configuration: BrokerConfiguration, bridge: (any TopicBridge.Type)?) {
+    init(
+        _ shard: Shard, in cluster: TestCluster, loops count: Int, configuration: BrokerConfiguration,
+        bridge: (any TopicBridge.Type)?
+    ) {
         self.cluster = cluster
         self.shard = shard
         queues = shard.queues

@@ -1,5 +1,6 @@
 import History
 import Management
+import NodeTypes
 import PeerLink
 import Primitives
 import Replication

@@ -1,5 +1,6 @@
 import Management
 import ManagementFormat
+import NodeTypes
 import PeerLink
 import Primitives
 import Replication

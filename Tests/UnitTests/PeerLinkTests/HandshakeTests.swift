@@ -56,7 +56,7 @@ func parameters(
 ) throws -> PeerHandshake.Parameters {
     PeerHandshake.Parameters(
         identity: PeerIdentity(
-            node: NodeID(node), directoryID: StoreID(high: 1, low: UInt64(node)), incarnation: Incarnation(4)),
+            node: NodeID(node), directoryID: DirectoryID(high: 1, low: UInt64(node)), incarnation: Incarnation(4)),
         cluster: nil, kind: kind, secrets: try secrets.map(secret),
         listen: PeerAddress(host: "127.0.0.\(node)", port: 25_672), nonce: Bytes([UInt8](repeating: nonce, count: 32)))
 }

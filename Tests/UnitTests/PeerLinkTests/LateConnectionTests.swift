@@ -7,7 +7,7 @@ import Testing
 /// Packet loss delays the end of a handshake until its dialler has given up and opened another connection.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct LateConnectionTests {
     private func peerIdentity(_ incarnation: UInt32) -> PeerIdentity {
-        PeerIdentity(node: NodeID(1), directoryID: StoreID(high: 1, low: 1), incarnation: Incarnation(incarnation))
+        PeerIdentity(node: NodeID(1), directoryID: DirectoryID(high: 1, low: 1), incarnation: Incarnation(incarnation))
     }
 
     @Test func connectionIsRejectedIfNewerOneFromSameNodeIsOpen() {

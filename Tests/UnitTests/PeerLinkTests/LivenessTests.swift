@@ -1,3 +1,4 @@
+import NodeTypes
 import PeerLink
 import Primitives
 import Testing

@@ -25,7 +25,7 @@ struct Node {
         on group: MultiThreadedEventLoopGroup
     ) async throws -> Node {
         let identity = PeerIdentity(
-            node: NodeID(number), directoryID: StoreID(high: 0, low: UInt64(number)),
+            node: NodeID(number), directoryID: DirectoryID(high: 0, low: UInt64(number)),
             incarnation: Incarnation(incarnation))
         let listen = PeerAddress(host: host ?? "127.0.0.\(number)", port: port)
         var configuration = PeerLinkConfiguration(

@@ -1,5 +1,6 @@
 import NIOCore
 import NIOPosix
+import NodeTypes
 import PeerLink
 import Primitives
 import Synchronization
@@ -76,7 +77,7 @@ import Testing
             let directoryID = second.identity.directoryID
             let frames = try await first.run { $0.frames(of: directoryID) }
             #expect(frames.map(\.frame) == [42] && frames.map(\.incarnation) == [second.identity.incarnation])
-            #expect(try await first.run { $0.frames(of: StoreID(high: 9, low: 9)) } == [])
+            #expect(try await first.run { $0.frames(of: DirectoryID(high: 9, low: 9)) } == [])
             try await first.stop()
         }
     }
@@ -313,7 +314,7 @@ import Testing
             await #expect(throws: PeerRefusal(.secret, "n1 does not share a secret with n2")) {
                 _ = try await FakePeer.connect(withWrongSecret, port: node.port, on: group.next())
             }
-            let directoryID = StoreID(high: 6, low: 6)
+            let directoryID = DirectoryID(high: 6, low: 6)
             node.recorder.refusedStores.withLock { $0 = [directoryID] }
             var withRefusedDirectory = try fakeParameters(incarnation: 1)
             withRefusedDirectory.identity.directoryID = directoryID

@@ -1,4 +1,5 @@
 import NIOCore
+import NodeTypes
 import PeerLink
 import Primitives
 import Synchronization
@@ -18,7 +19,7 @@ final class Recorder: PeerLinksDelegate, Sendable {
     let events: AsyncStream<LinkEvent>
     private let continuation: AsyncStream<LinkEvent>.Continuation
     /// The data directories whose peers are refused.
-    let refusedStores = Mutex<[StoreID]>([])
+    let refusedStores = Mutex<[DirectoryID]>([])
 
     init() { (events, continuation) = AsyncStream.makeStream() }
 

@@ -3,10 +3,10 @@ import Testing
 
 @Suite struct IdentifierTests {
     @Test func storeIDsAreOrderedAndPrintedInFull() {
-        let low = StoreID(high: 1, low: .max)
-        let high = StoreID(high: 2, low: 0)
+        let low = DirectoryID(high: 1, low: .max)
+        let high = DirectoryID(high: 2, low: 0)
         #expect(low < high && !(high < low))
-        #expect("\(StoreID(high: 0xab, low: 1))" == "00000000000000ab0000000000000001")
+        #expect("\(DirectoryID(high: 0xab, low: 1))" == "00000000000000ab0000000000000001")
     }
 
     @Test func indexAndTermArithmetic() {

@@ -6,7 +6,7 @@ import Topology
 
 @Suite struct PeerStateTests {
     private static let identity = PeerIdentity(
-        node: NodeID(2), directoryID: StoreID(high: 1, low: 2), incarnation: Incarnation(5))
+        node: NodeID(2), directoryID: DirectoryID(high: 1, low: 2), incarnation: Incarnation(5))
     private static let heard = PeerState.Event.heard(identity.incarnation)
     private static let linked = PeerState.Event.linkOpened(identity, .newest)
 

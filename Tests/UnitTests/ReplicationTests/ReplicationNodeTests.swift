@@ -74,7 +74,8 @@ private final class RawPeer: PeerLinksDelegate {
         _ secret: PeerSecret, on loop: any EventLoop
     ) throws -> (peer: NIOLoopBound<RawPeer>, events: AsyncStream<Event>, port: UInt16) {
         var configuration = PeerLinkConfiguration(
-            identity: PeerIdentity(node: NodeID(2), directoryID: StoreID(high: 0, low: 2), incarnation: Incarnation(1)),
+            identity: PeerIdentity(
+                node: NodeID(2), directoryID: DirectoryID(high: 0, low: 2), incarnation: Incarnation(1)),
             cluster: nil, listen: PeerAddress(host: "127.0.0.2", port: 0),
             peers: [PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))],
             secrets: [secret])

@@ -347,7 +347,8 @@ import Topology
     /// A node with a different data directory is not the same member, because it may have lost its votes and entries.
     @Test func raftMessagesFromUnknownDirectoryAreIgnored() throws {
         let nodes = makeCluster()
-        let stranger = PeerIdentity(node: NodeID(2), directoryID: StoreID(high: 1, low: 1), incarnation: Incarnation(2))
+        let stranger = PeerIdentity(
+            node: NodeID(2), directoryID: DirectoryID(high: 1, low: 1), incarnation: Incarnation(2))
         nodes[1].peerLinkUp(stranger, now: nodes.now)
         var outbox = PeerOutbox()
         outbox.append(.raft, group: .topology) {
@@ -367,7 +368,7 @@ import Topology
     @Test func nonMemberDoesNotCampaign() {
         let nodes = ToyNodes()
         let others = ToyNodes.members.map { member in
-            GroupDescriptor.Member(node: member.node, directoryID: StoreID(high: 9, low: member.directoryID.low))
+            GroupDescriptor.Member(node: member.node, directoryID: DirectoryID(high: 9, low: member.directoryID.low))
         }
         for shard in nodes.shards { shard.createMetadataGroup(members: others, now: nodes.now) }
         for node in ToyNodes.nodes { nodes.heal(node) }

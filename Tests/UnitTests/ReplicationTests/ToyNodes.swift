@@ -72,7 +72,7 @@ final class ToyNodes {
     /// The data directory and incarnation of each node.
     private(set) var identities: [NodeID: PeerIdentity] = [:]
 
-    static func directoryID(_ node: NodeID) -> StoreID { StoreID(high: 7, low: UInt64(node.rawValue)) }
+    static func directoryID(_ node: NodeID) -> DirectoryID { DirectoryID(high: 7, low: UInt64(node.rawValue)) }
 
     static let members = nodes.map { GroupDescriptor.Member(node: $0, directoryID: directoryID($0)) }
 
@@ -93,7 +93,7 @@ final class ToyNodes {
 
     /// - Parameter groups: the recovered groups; nil for an empty data directory.
     private func makeShard(
-        _ node: NodeID, _ directoryID: StoreID, _ incarnation: Incarnation, _ groups: [RecoveredGroup]? = nil
+        _ node: NodeID, _ directoryID: DirectoryID, _ incarnation: Incarnation, _ groups: [RecoveredGroup]? = nil
     ) -> Shard {
         identities[node] = PeerIdentity(node: node, directoryID: directoryID, incarnation: incarnation)
         var recovered = RecoveredDirectory(
@@ -132,7 +132,7 @@ final class ToyNodes {
     }
 
     /// Disconnects the node and restarts it on an empty data directory.
-    func loseDisk(of node: NodeID, newStore: StoreID) {
+    func loseDisk(of node: NodeID, newStore: DirectoryID) {
         cut(node)
         unsyncedWrites[node] = nil
         records[node] = nil

@@ -182,8 +182,4 @@ import Testing
     @Test func theCommandLineOffersEveryScenario() {
         #expect(ScenarioName.allValueStrings == Scenario.allCases.map(\.rawValue))
     }
-
-    @Test func theCommandLineOffersEveryPlantedBug() {
-        #expect(BugName.allValueStrings == PlantedBug.allCases.map(\.rawValue))
-    }
 }

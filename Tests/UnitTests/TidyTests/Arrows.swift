@@ -64,7 +64,7 @@ enum Arrows {
         "Primitives", "AMQP", "AMQP10", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology",
         "QueueHost", "MQTT", "MQTTStore", "MQTTHost", "MQTTServer",
         "AMQPServer", "AMQP10Server", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol",
-        "StreamServer", "Links", "NodeTypes", "ClientObserver",
+        "StreamServer", "Links", "NodeTypes", "ClientObserver", "DeadLetters", "Editing", "Loops",
     ]
     /// Modules that are pure except for the files in their `Shell` folder.
     static let pureCore: Set = [
@@ -78,6 +78,8 @@ enum Arrows {
         "QuorumQueue": ["HeapModule"],
         "Replication": ["HeapModule"],
         "Gateway": ["Logging"],
+        "DeadLetters": ["Logging"],
+        "Loops": ["Logging"],
         "GatewayHost": ["Logging"],
         "AMQPServer": ["Logging"],
         "AMQP10Server": ["Logging"],

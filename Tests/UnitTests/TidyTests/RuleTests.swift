@@ -80,7 +80,7 @@ import Testing
 
     @Test func reportsUnconditionalTestHooks() {
         let text = """
-            guard !planted(.votesBlindly) else { return }
+            guard !planted(.blindVote) else { return }
             planted.activeBug = bug
             #if TEST_HOOKS
                 #if os(Linux)

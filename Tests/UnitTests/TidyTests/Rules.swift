@@ -53,7 +53,7 @@ enum Rules {
 
     /// Code that all protocol adapters share must not use the wire types of AMQP 0-9-1.
     static func protocolNeutrality(_ file: SourceFile) -> [Finding] {
-        guard ["Gateway", "Management"].contains(file.module) else { return [] }
+        guard ["Gateway", "DeadLetters", "Editing", "Loops", "Management"].contains(file.module) else { return [] }
         return findings(file) { code in
             // Ignore members of other types, such as `HTTPRequest.Method`.
             let paths = code.split { !$0.isLetter && !$0.isNumber && $0 != "." }

@@ -30,9 +30,10 @@ import Topology
         .connectionClosed(ConnectionOwner(node: NodeID(3), incarnation: Incarnation(2), connection: 1)),
         .registerNode(
             NodeRecord(
-                id: NodeID(3), name: "n", directoryID: StoreID(high: 1, low: 2), peerAddress: "p", clientAddress: "c",
+                id: NodeID(3), name: "n", directoryID: DirectoryID(high: 1, low: 2), peerAddress: "p",
+                clientAddress: "c",
                 managementAddress: "m")),
-        .replaceStore(NodeID(3), StoreID(high: 1, low: 2), by: StoreID(high: 3, low: 4)),
+        .replaceDirectory(NodeID(3), DirectoryID(high: 1, low: 2), by: DirectoryID(high: 3, low: 4)),
         .nodeIncarnation(NodeID(3), Incarnation(4)), .nodeLost(NodeID(3), Incarnation(4)),
         .putPolicy(
             PolicyRecord(

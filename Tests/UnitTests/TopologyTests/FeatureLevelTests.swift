@@ -5,7 +5,7 @@ import Topology
 /// Features that stay disabled until every node of the cluster supports them.
 @Suite struct FeatureLevelTests {
     private static let node = NodeRecord(
-        id: NodeID(4), name: "n", directoryID: StoreID(high: 1, low: 4), peerAddress: "", clientAddress: "",
+        id: NodeID(4), name: "n", directoryID: DirectoryID(high: 1, low: 4), peerAddress: "", clientAddress: "",
         managementAddress: "")
 
     /// A node of an older release skips the command, so newer nodes must reach the same state.

@@ -79,7 +79,7 @@ import Topology
             var harness = Harness.bootstrapped()
             harness.apply(.raiseFeatureLevel(.newest))
             let node = NodeRecord(
-                id: NodeID(1), name: "n", directoryID: StoreID(high: 7, low: directoryID), peerAddress: "",
+                id: NodeID(1), name: "n", directoryID: DirectoryID(high: 7, low: directoryID), peerAddress: "",
                 clientAddress: "",
                 managementAddress: "")
             harness.apply(.registerNode(node))

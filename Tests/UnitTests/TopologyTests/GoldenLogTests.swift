@@ -137,17 +137,17 @@ import Topology
     private static func storeCommand(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
         let node = NodeID(UInt16(1 + random.next(below: 5)))
         let dataDirectories = harness.topology.dataDirectories(of: node).map(\.directoryID)
-        let directoryID = dataDirectories.last ?? StoreID(high: 1, low: random.next(below: 20))
+        let directoryID = dataDirectories.last ?? DirectoryID(high: 1, low: random.next(below: 20))
         switch random.next(below: 3) {
         case 0:
             let isReturn = dataDirectories.count > 1 && random.oneIn(2)
-            return .replaceStore(
+            return .replaceDirectory(
                 node, directoryID,
                 by: isReturn
-                    ? dataDirectories[dataDirectories.count - 2] : StoreID(high: 2, low: random.next(below: 1_000)))
+                    ? dataDirectories[dataDirectories.count - 2] : DirectoryID(high: 2, low: random.next(below: 1_000)))
         case 1:
             let queues = harness.topology.queues.filter { _ in random.oneIn(2) }.map(\.id)
-            return .storeLeft(dataDirectories.dropLast().last ?? directoryID, queues: queues)
+            return .directoryLeft(dataDirectories.dropLast().last ?? directoryID, queues: queues)
         default:
             let incarnation = Incarnation(UInt32(random.next(below: 9)))
             return .storesReached([
@@ -160,7 +160,7 @@ import Topology
     /// Commands added in level 2.
     private static func membershipCommand(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
         let node = NodeID(UInt16(1 + random.next(below: 5)))
-        let directoryID = StoreID(high: 1, low: random.next(below: 20))
+        let directoryID = DirectoryID(high: 1, low: random.next(below: 20))
         let queues = harness.topology.queues.filter { !$0.isTransient }
         switch random.next(below: queues.isEmpty ? 3 : 8) {
         case 0:

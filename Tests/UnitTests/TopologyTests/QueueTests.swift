@@ -146,7 +146,7 @@ import Topology
     @Test func nodeCannotRegisterWithADifferentDataDirectory() {
         var harness = Harness.bootstrapped()
         var node = NodeRecord(
-            id: NodeID(2), name: "b", directoryID: StoreID(high: 1, low: 2), peerAddress: "127.0.0.2:25672",
+            id: NodeID(2), name: "b", directoryID: DirectoryID(high: 1, low: 2), peerAddress: "127.0.0.2:25672",
             clientAddress: "127.0.0.2:5672", managementAddress: "127.0.0.2:15672")
         #expect(harness.changes(.registerNode(node)) == [.nodeRegistered(node)])
         #expect(harness.changes(.registerNode(node)) == [])
@@ -154,7 +154,7 @@ import Topology
         #expect(harness.apply(.registerNode(node)) == .done)
         #expect(harness.topology.nodes == [node])
         var other = node
-        other.directoryID = StoreID(high: 9, low: 9)
+        other.directoryID = DirectoryID(high: 9, low: 9)
         guard case .invalid = harness.apply(.registerNode(other)) else {
             Issue.record("another disk was taken for the same member")
             return
@@ -163,23 +163,23 @@ import Topology
     }
 
     @Test func replacedDataDirectoryIsNeverAcceptedAgain() throws {
-        let first = StoreID(high: 1, low: 2)
-        let second = StoreID(high: 3, low: 4)
-        let third = StoreID(high: 5, low: 6)
+        let first = DirectoryID(high: 1, low: 2)
+        let second = DirectoryID(high: 3, low: 4)
+        let third = DirectoryID(high: 5, low: 6)
         let node = NodeID(2)
         var harness = Harness.bootstrapped()
         let record = NodeRecord(
             id: node, name: "b", directoryID: first, peerAddress: "", clientAddress: "", managementAddress: "")
         #expect(harness.apply(.registerNode(record)) == .done)
         let before = harness.declareQueue("before")
-        #expect(harness.changes(.replaceStore(node, first, by: second)) == [.storeReplaced(node, by: second)])
+        #expect(harness.changes(.replaceDirectory(node, first, by: second)) == [.directoryReplaced(node, by: second)])
         // A node that missed the reply proposes the command again.
-        #expect(harness.changes(.replaceStore(node, first, by: second)) == [])
-        #expect(harness.apply(.replaceStore(node, first, by: second)) == .done)
+        #expect(harness.changes(.replaceDirectory(node, first, by: second)) == [])
+        #expect(harness.apply(.replaceDirectory(node, first, by: second)) == .done)
         let between = harness.declareQueue("between")
         // Refused: replacing a directory that is not the current one, and returning to a former one.
-        #expect(harness.apply(.replaceStore(node, first, by: third)) == .stale)
-        guard case .invalid = harness.apply(.replaceStore(node, second, by: first)) else {
+        #expect(harness.apply(.replaceDirectory(node, first, by: third)) == .stale)
+        guard case .invalid = harness.apply(.replaceDirectory(node, second, by: first)) else {
             Issue.record("an old disk came back")
             return
         }
@@ -187,7 +187,7 @@ import Topology
             Issue.record("an old disk was registered")
             return
         }
-        #expect(harness.apply(.replaceStore(node, second, by: third)) == .done)
+        #expect(harness.apply(.replaceDirectory(node, second, by: third)) == .done)
         let after = harness.declareQueue("after")
         for topology in [harness.topology, try harness.restored()] {
             #expect(topology.directoryID(of: node) == third)
@@ -199,11 +199,11 @@ import Topology
     }
 
     @Test func dataDirectoryCanBeReplacedBeforeItsNodeRegisters() {
-        let first = StoreID(high: 1, low: 2)
-        let second = StoreID(high: 3, low: 4)
+        let first = DirectoryID(high: 1, low: 2)
+        let second = DirectoryID(high: 3, low: 4)
         var harness = Harness.bootstrapped()
         #expect(harness.topology.directoryID(of: NodeID(2)) == nil)
-        #expect(harness.apply(.replaceStore(NodeID(2), first, by: second)) == .done)
+        #expect(harness.apply(.replaceDirectory(NodeID(2), first, by: second)) == .done)
         #expect(harness.topology.directoryID(of: NodeID(2)) == second)
         #expect(harness.topology.directoryID(of: NodeID(2), at: GroupID(1)) == first)
     }

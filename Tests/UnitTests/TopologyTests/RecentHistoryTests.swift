@@ -13,7 +13,7 @@ import Topology
             harness.apply(
                 .registerNode(
                     NodeRecord(
-                        id: NodeID(node), name: "n\(node)", directoryID: StoreID(high: 1, low: UInt64(node)),
+                        id: NodeID(node), name: "n\(node)", directoryID: DirectoryID(high: 1, low: UInt64(node)),
                         peerAddress: "",
                         clientAddress: "", managementAddress: "")))
         }

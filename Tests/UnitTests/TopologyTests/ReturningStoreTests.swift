@@ -5,8 +5,8 @@ import Topology
 /// A replaced data directory may return as long as some queue may still depend on it.
 @Suite struct ReturningStoreTests {
     private static let node = NodeID(2)
-    private static let old = StoreID(high: 1, low: 2)
-    private static let new = StoreID(high: 9, low: 2)
+    private static let old = DirectoryID(high: 1, low: 2)
+    private static let new = DirectoryID(high: 9, low: 2)
 
     /// Three nodes, each with its data directory.
     private static func registeredCluster() -> Harness {
@@ -16,7 +16,7 @@ import Topology
             harness.apply(
                 .registerNode(
                     NodeRecord(
-                        id: NodeID(node), name: "n\(node)", directoryID: StoreID(high: 1, low: UInt64(node)),
+                        id: NodeID(node), name: "n\(node)", directoryID: DirectoryID(high: 1, low: UInt64(node)),
                         peerAddress: "",
                         clientAddress: "", managementAddress: "")))
         }
@@ -28,7 +28,7 @@ import Topology
         var harness = registeredCluster()
         let groups = ["a", "b"].map { harness.declareQueue($0) }
         let queues = try groups.map { try #require($0).rawValue }
-        #expect(harness.apply(.replaceStore(node, old, by: new)) == .done)
+        #expect(harness.apply(.replaceDirectory(node, old, by: new)) == .done)
         return (harness, queues)
     }
 
@@ -38,11 +38,11 @@ import Topology
         let old = ReturningStoreTests.old
         #expect(harness.topology.isReplaced(old, of: node) && !harness.topology.isRetired(old, of: node))
         #expect(harness.topology.hasDependentQueues(old))
-        #expect(harness.changes(.storeLeft(old, queues: [queues[0]])) == [])
-        #expect(harness.changes(.storeLeft(old, queues: queues)) == [.storeRetired(node, old)])
-        #expect(harness.topology.isRetired(old, of: node) && harness.topology.returningStores.isEmpty)
+        #expect(harness.changes(.directoryLeft(old, queues: [queues[0]])) == [])
+        #expect(harness.changes(.directoryLeft(old, queues: queues)) == [.directoryRetired(node, old)])
+        #expect(harness.topology.isRetired(old, of: node) && harness.topology.returningDirectories.isEmpty)
         // The command is still valid, but nodes now refuse the directory unless the metadata group depends on it.
-        #expect(harness.apply(.replaceStore(node, ReturningStoreTests.new, by: old)) == .done)
+        #expect(harness.apply(.replaceDirectory(node, ReturningStoreTests.new, by: old)) == .done)
     }
 
     @Test func directoryCanReturnBeforeItIsRetired() throws {
@@ -50,8 +50,8 @@ import Topology
         let node = ReturningStoreTests.node
         let old = ReturningStoreTests.old
         let new = ReturningStoreTests.new
-        harness.apply(.storeLeft(old, queues: [queues[0]]))
-        #expect(harness.changes(.replaceStore(node, new, by: old)) == [.storeReplaced(node, by: old)])
+        harness.apply(.directoryLeft(old, queues: [queues[0]]))
+        #expect(harness.changes(.replaceDirectory(node, new, by: old)) == [.directoryReplaced(node, by: old)])
         #expect(harness.topology.directoryID(of: node) == old && !harness.topology.isReplaced(old, of: node))
         // Queues may now depend on the directory that had replaced it.
         #expect(harness.topology.isReplaced(new, of: node) && harness.topology.hasDependentQueues(new))
@@ -68,7 +68,7 @@ import Topology
         var (harness, _) = try ReturningStoreTests.clusterWithReplacedDisk()
         let node = ReturningStoreTests.node
         let new = ReturningStoreTests.new
-        harness.apply(.replaceStore(node, new, by: new.awaited))
+        harness.apply(.replaceDirectory(node, new, by: new.awaited))
         #expect(harness.topology.isRetired(new, of: node))
         #expect(harness.topology.isRetired(ReturningStoreTests.old, of: node))
     }
@@ -81,15 +81,17 @@ import Topology
         harness.apply(.declareQueue(pair))
         let node = ReturningStoreTests.node
         let old = ReturningStoreTests.old
-        harness.apply(.replaceStore(node, old, by: ReturningStoreTests.new))
+        harness.apply(.replaceDirectory(node, old, by: ReturningStoreTests.new))
         #expect(!harness.topology.isRetired(old, of: node) && !harness.topology.hasDependentQueues(old))
     }
 
     /// This happens when two lines of a node list are swapped.
     @Test func directoryOfOneNodeIsRefusedForAnother() throws {
         var (harness, _) = try ReturningStoreTests.clusterWithReplacedDisk()
-        let third = StoreID(high: 1, low: 3)
-        guard case .invalid(let reason) = harness.apply(.replaceStore(NodeID(1), StoreID(high: 1, low: 1), by: third))
+        let third = DirectoryID(high: 1, low: 3)
+        guard
+            case .invalid(let reason) = harness.apply(
+                .replaceDirectory(NodeID(1), DirectoryID(high: 1, low: 1), by: third))
         else {
             Issue.record("node 1 was given node 3's directory")
             return

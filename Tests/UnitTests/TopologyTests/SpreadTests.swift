@@ -129,12 +129,13 @@ import Topology
         harness.apply(.raiseFeatureLevel(.newest))
         func record(_ node: UInt16, _ directoryID: UInt64) -> NodeRecord {
             NodeRecord(
-                id: NodeID(node), name: "n\(node)", directoryID: StoreID(high: 1, low: directoryID), peerAddress: "",
+                id: NodeID(node), name: "n\(node)", directoryID: DirectoryID(high: 1, low: directoryID),
+                peerAddress: "",
                 clientAddress: "", managementAddress: "")
         }
         #expect(harness.apply(.admitNode(record(1, 1))) == .done && harness.apply(.admitNode(record(2, 2))) == .done)
-        #expect(harness.apply(.forgetNode(NodeID(2), StoreID(high: 1, low: 9))) == .stale)
-        #expect(harness.changes(.forgetNode(NodeID(2), StoreID(high: 1, low: 2))) == [.nodeForgotten(NodeID(2))])
+        #expect(harness.apply(.forgetNode(NodeID(2), DirectoryID(high: 1, low: 9))) == .stale)
+        #expect(harness.changes(.forgetNode(NodeID(2), DirectoryID(high: 1, low: 2))) == [.nodeForgotten(NodeID(2))])
         #expect(harness.topology.isForgotten(NodeID(2)) && harness.topology.directoryID(of: NodeID(2)) == nil)
         #expect(harness.topology.members == [NodeID(1)])
         for command in [TopologyCommand.admitNode(record(2, 2)), .registerNode(record(2, 2))] {
@@ -144,7 +145,7 @@ import Topology
             }
         }
         #expect(harness.changes(.admitNode(record(2, 3))) == [.nodeRegistered(record(2, 3))])
-        #expect(harness.topology.directoryID(of: NodeID(2)) == StoreID(high: 1, low: 3))
-        #expect(harness.topology.isRetired(StoreID(high: 1, low: 2), of: NodeID(2)))
+        #expect(harness.topology.directoryID(of: NodeID(2)) == DirectoryID(high: 1, low: 3))
+        #expect(harness.topology.isRetired(DirectoryID(high: 1, low: 2), of: NodeID(2)))
     }
 }

@@ -19,7 +19,7 @@ import Topology
 
     @Test func aForgottenNodeLosesItsZone() {
         var harness = Harness(zones: "ab-")
-        harness.apply(.forgetNode(NodeID(2), StoreID(high: 1, low: 2)))
+        harness.apply(.forgetNode(NodeID(2), DirectoryID(high: 1, low: 2)))
         harness.apply(.setZone(NodeID(2), "b"))
         harness.apply(.setZone(NodeID(3), ""))
         #expect(harness.topology.zones == ["a"])
@@ -90,7 +90,7 @@ import Topology
         #expect(topology.departure(of: node, at: WallTime(milliseconds: 200)) == nil)
         #expect(topology.departure(of: node, at: WallTime(milliseconds: 30_000)) != nil)
         #expect(!topology.isDeparting(node, at: WallTime(milliseconds: 60_000)))
-        harness.apply(.forgetNode(node, StoreID(high: 1, low: 2)))
+        harness.apply(.forgetNode(node, DirectoryID(high: 1, low: 2)))
         #expect(!harness.topology.isDeparting(node, at: .zero))
     }
 
@@ -193,7 +193,7 @@ extension Harness {
 
     fileprivate mutating func admit(_ number: Int) {
         let record = NodeRecord(
-            id: NodeID(UInt16(number)), name: "n\(number)", directoryID: StoreID(high: 1, low: UInt64(number)),
+            id: NodeID(UInt16(number)), name: "n\(number)", directoryID: DirectoryID(high: 1, low: UInt64(number)),
             peerAddress: "", clientAddress: "", managementAddress: "")
         apply(.admitNode(record))
     }

@@ -186,7 +186,7 @@ final class Inbound {
     ///
     /// - Parameter queues: the message's queues, if one of them has refused it.
     private func holdBack(_ topic: Bytes, queues: [GroupID]) {
-        guard session.version != .v5, !host.router.planted(.passesRefusedMessage) else { return }
+        guard session.version != .v5, !host.router.planted(.refusedPublishPassed) else { return }
         refusedTopics.insert(CRC32C.checksum(topic))
         if !queues.isEmpty { refusedQueues.insert(queues) }
         if refusedTopics.count > receiveMaximum { awaitsResend = true }

@@ -367,7 +367,7 @@ final class Outbox: VolatileBacklog {
     }
 
     private func packetID(for number: UInt64) -> UInt16 {
-        if session.isPersistent && !host.router.planted(.renumbersDeliveries) {
+        if session.isPersistent && !host.router.planted(.deliveriesRenumbered) {
             return DeliveryQueue.packetID(for: number)
         }
         repeat { lastPacketID = lastPacketID % .max + 1 } while inFlight[lastPacketID] != nil
@@ -407,7 +407,7 @@ final class Outbox: VolatileBacklog {
 
     /// Records PUBREC in the store before sending PUBREL, after which the client would treat a resend as a new message.
     private func handlePubrec(_ id: UInt16, _ number: UInt64) {
-        let isStored = session.isPersistent && !host.router.planted(.releasesEarly)
+        let isStored = session.isPersistent && !host.router.planted(.pubrelBeforeStore)
         inFlight[id]?.stage = isStored ? .awaitingStore : .awaitingPubcomp
         guard isStored else { return sendPubrel(id) }
         host.store.submit(.received(connection: session.id, number: number)) { [self] outcome in

@@ -73,7 +73,7 @@ final class SubscriptionChange {
         guard !accepted.isEmpty else { return answer(.suback) }
         connection.begin(limit: host.gateway.configuration.operationTimeout)
         session.pauseDeliveries()
-        guard !host.router.planted(.subscribesLocally) else { return updateStore() }
+        guard !host.router.planted(.subackBeforeMesh) else { return updateStore() }
         let firstWantingRetained = accepted.first {
             !$0.subscription.isShared && $0.subscription.options.wantsRetained(isNew: $0.replaced == nil)
         }

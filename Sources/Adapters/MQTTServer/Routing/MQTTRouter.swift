@@ -29,7 +29,7 @@ package final class MQTTRouter: TopicBridge {
     /// Whether this gateway may have acknowledged a message to a publisher.
     var hasRouted = false
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
-    package var planted = BugSwitch<MQTTBug>()
+    package var planted = BugSwitch()
     private var hosts: [Bytes: VirtualHostRouter] = [:]
     private var lastHost: VirtualHostRouter?
     private var hostsByStore: [GroupID: VirtualHostRouter] = [:]
@@ -314,7 +314,7 @@ package final class MQTTRouter: TopicBridge {
         if isIsolated { mesh.processes.noteIsolation() }
         isolation.tick(
             wasProcessPaused: wasProcessPaused,
-            hasClients: mesh.isActive || !hostsByStore.isEmpty || gateway.planted(.waitsAfterEveryPause))
+            hasClients: mesh.isActive || !hostsByStore.isEmpty || gateway.planted(.topicWaitsAfterPause))
         if let end = discoveryEnd, now >= end { discoveryEnd = nil }
         lastTick = now
         lastTickWallTime = gateway.node.wallTime

@@ -24,7 +24,7 @@ final class SubscriptionAnnouncement {
         self.session = session
         host = session.host
         self.done = done
-        self.retainedFilter = host.router.planted(.readsRetainedEarly) ? nil : retainedFilter
+        self.retainedFilter = host.router.planted(.retainedReadEarly) ? nil : retainedFilter
     }
 
     func start() {

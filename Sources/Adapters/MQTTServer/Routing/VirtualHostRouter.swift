@@ -73,7 +73,7 @@ final class VirtualHostRouter {
     func handleRemoteClaim(_ clientID: Bytes, stamp: UInt64, by gatewayID: GatewayID) {
         router.observe(stamp: stamp)
         guard let localSession = sessions[clientID], (localSession.stamp, gateway.id) < (stamp, gatewayID),
-            !router.planted(.ignoresClaims)
+            !router.planted(.claimIgnored)
         else { return }
         localSession.closedByStore(.takenOver)
     }
@@ -108,7 +108,7 @@ final class VirtualHostRouter {
     }
 
     private func closeAfterGap(_ session: MQTTSession) {
-        guard !router.planted(.hidesGaps) else { return }
+        guard !router.planted(.meshGapHidden) else { return }
         session.connection.fail(
             MQTTError(.unspecifiedError, "the client may have missed messages from a node that was unreachable"))
     }
@@ -189,7 +189,7 @@ final class VirtualHostRouter {
         if targets.needsStore {
             let command = MQTTStoreCommand.publish(
                 connection: session?.id ?? MQTTStoreCommand.noConnection, packetID: 0, message)
-            if let confirmation, !router.planted(.acknowledgesEarly) {
+            if let confirmation, !router.planted(.pubackBeforeStore) {
                 confirmation.expect()
                 store.submit(command) { confirmation.answer(PublishOutcome($0)) }
             } else {

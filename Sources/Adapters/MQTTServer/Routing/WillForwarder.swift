@@ -25,7 +25,7 @@ final class WillForwarder {
     /// an unavailable queue delays that, the client is accepted anyway, and only its messages wait.
     func admit(_ session: MQTTSession, waited: Interval = .zero, _ accept: @escaping () -> Void) {
         guard !session.connection.isClosed else { return }
-        guard !host.router.planted(.acceptsBeforeWill) else { return accept() }
+        guard !host.router.planted(.connackBeforeWill) else { return accept() }
         session.host.store.ask(.hasPendingWill(clientID: session.clientID)) { [self] answer in
             let isPending = answer == .hasPendingWill(true)
             let wasAccepted = session.awaitsEarlierWill

@@ -36,12 +36,15 @@ final class CacheBackend: Authenticator {
 
     var name: String { "cache(\(backend.name))" }
 
-    func authenticate(_ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer) {
+    func authenticate(
+        _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+    ) {
         logIn(request, authorizing: nil, on: gateway, answer) { backend.authenticate(request, on: gateway, $0) }
     }
 
     func authorize(
-        _ user: String, _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayContext,
+        _ answer: @escaping GatewayContext.LoginAnswer
     ) {
         logIn(request, authorizing: user, on: gateway, answer) { backend.authorize(user, request, on: gateway, $0) }
     }

@@ -27,7 +27,9 @@ final class HTTPBackend: Authenticator {
 
     var name: String { "http" }
 
-    func authenticate(_ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer) {
+    func authenticate(
+        _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+    ) {
         var password: [UInt8]?
         if case .password(_, let clientPassword) = request.credentials { password = clientPassword }
         logIn(request.credentials.user, password: password, request.client, answer)
@@ -35,7 +37,8 @@ final class HTTPBackend: Authenticator {
 
     /// As in RabbitMQ, the service gets a user request without a password.
     func authorize(
-        _ user: String, _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayContext,
+        _ answer: @escaping GatewayContext.LoginAnswer
     ) {
         logIn(user, password: nil, request.client, answer)
     }

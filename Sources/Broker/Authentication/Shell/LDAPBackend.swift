@@ -26,13 +26,16 @@ final class LDAPBackend: Authenticator {
 
     var name: String { "ldap" }
 
-    func authenticate(_ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer) {
+    func authenticate(
+        _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+    ) {
         logIn(request.credentials.user, password: LDAPBackend.password(of: request), request.client, answer)
     }
 
     /// Without `other_bind`, queries run as the user, so the directory must accept the same password.
     func authorize(
-        _ user: String, _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayContext,
+        _ answer: @escaping GatewayContext.LoginAnswer
     ) {
         let password = options.otherAccount.identity == nil ? LDAPBackend.password(of: request) : nil
         logIn(user, password: password, request.client, answer)

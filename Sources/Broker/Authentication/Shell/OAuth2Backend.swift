@@ -24,7 +24,9 @@ final class OAuth2Backend: Authenticator {
 
     var name: String { "oauth2" }
 
-    func authenticate(_ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer) {
+    func authenticate(
+        _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+    ) {
         guard case .password(_, let password) = request.credentials, WebToken.isCandidate(password) else {
             let hint = request.credentials.hasBearerPrefix ? "; leave out 'Bearer '" : ""
             return answer(.failure(.refused("the password is not a token" + hint)))
@@ -39,7 +41,8 @@ final class OAuth2Backend: Authenticator {
 
     /// As in RabbitMQ, the permissions come from the token that the client gave to the other backend.
     func authorize(
-        _ user: String, _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayContext,
+        _ answer: @escaping GatewayContext.LoginAnswer
     ) {
         authenticate(request, on: gateway, answer)
     }

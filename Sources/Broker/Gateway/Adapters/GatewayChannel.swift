@@ -86,7 +86,9 @@ package final class GatewayChannel {
     /// limit, and a commit times out only when it makes no progress.
     package func timeoutRefusal(since: Instant, now: Instant) -> Refusal? {
         if publisher.pacer.isWaiting && transaction == nil { return nil }
-        guard now - max(since, publisher.pacer.lastProgress) > gateway.configuration.operationTimeout else { return nil }
+        guard now - max(since, publisher.pacer.lastProgress) > gateway.configuration.operationTimeout else {
+            return nil
+        }
         return .unavailable("the queue has no leader, or the leader did not respond in time")
     }
 
@@ -168,7 +170,7 @@ package final class GatewayChannel {
     }
 
     private func delayReply(until goal: PendingCloses.Goal?, _ session: QueueSession) {
-        guard let goal, !connection.output.hasLostSocket, !gateway.planted(.confirmsCloseEarly) else { return }
+        guard let goal, !connection.output.hasLostSocket, !gateway.planted(.closeConfirmedEarly) else { return }
         let countdowns = [closing, connection.closing]
         for countdown in countdowns { countdown.beginStep() }
         session.handle.whenClosed(goal) { for countdown in countdowns { countdown.endStep() } }

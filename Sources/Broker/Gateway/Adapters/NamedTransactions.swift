@@ -185,11 +185,12 @@ package final class NamedTransactions {
 
     private func removesRevoked(_ tags: ClosedRange<UInt64>, _ settlement: Settlement) -> Bool {
         settlement.removesMessage && channel.subscriptions.wasRevoked(tags)
-            && !channel.gateway.planted(.commitsRevokedDeliveries)
+            && !channel.gateway.planted(.committedAfterTimeout)
     }
 
     private func reserve(_ size: Int, in recording: Recording) throws(Refusal) {
-        try channel.publisher.transaction.checkRoom(messages: recording.steps.count, bytes: recording.size, adding: size)
+        try channel.publisher.transaction.checkRoom(
+            messages: recording.steps.count, bytes: recording.size, adding: size)
         recording.size += size
         countedBytes += size
         channel.gateway.clientMemory.addTransactionBytes(size)

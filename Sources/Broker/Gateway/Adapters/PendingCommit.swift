@@ -22,8 +22,10 @@ final class PendingCommit {
 
     /// Returns whether the channels must stay open for this commit although their client is gone.
     func outlivesClient() -> Bool {
-        guard !hasStalled, !gateway.planted(.abandonsCommits),
-            channels.contains(where: { $0.transaction?.settlements.isEmpty == false || !$0.publisher.transaction.held.messages.isEmpty })
+        guard !hasStalled, !gateway.planted(.commitAbandoned),
+            channels.contains(where: {
+                $0.transaction?.settlements.isEmpty == false || !$0.publisher.transaction.held.messages.isEmpty
+            })
         else { return false }
         guard !isCounted else { return true }
         isCounted = gateway.connectionCount.admitCommit(limit: gateway.configuration.connectionLimit)

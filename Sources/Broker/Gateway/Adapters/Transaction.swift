@@ -91,7 +91,9 @@ package final class Transaction {
         }
     }
 
-    private var unleasedRoutes: [UnleasedRoute] { channel.publisher.transaction.held.messages.compactMap(\.state.unleasedRoute) }
+    private var unleasedRoutes: [UnleasedRoute] {
+        channel.publisher.transaction.held.messages.compactMap(\.state.unleasedRoute)
+    }
 
     private static func send(_ parts: [Transaction], _ done: @escaping (Refusal?) -> Void) {
         if let refusal = blockingReason(for: parts) { return done(refusal) }
@@ -135,11 +137,13 @@ package final class Transaction {
 
     private var removesRevokedDelivery: Bool {
         let table = channel.subscriptions
-        guard !table.revoked.isEmpty, !channel.gateway.planted(.commitsRevokedDeliveries) else { return false }
+        guard !table.revoked.isEmpty, !channel.gateway.planted(.committedAfterTimeout) else { return false }
         return removedTagRanges.contains { table.unacked.heldTags[$0].contains { table.wasRevoked($0...$0) } }
     }
 
-    private var addressesDeletedQueue: Bool { hasLostQueue || isAnyDeleted(Array(channel.publisher.transaction.held.namedQueues)) }
+    private var addressesDeletedQueue: Bool {
+        hasLostQueue || isAnyDeleted(Array(channel.publisher.transaction.held.namedQueues))
+    }
 
     private func isAnyDeleted(_ queues: [GroupID]) -> Bool {
         let topology = channel.gateway.node.topology

@@ -85,7 +85,7 @@ package final class Credit {
         remaining = count
         drain = drains ? .requestedByClient : .none
         if drains { subscription?.feed?.drainBegan() }
-        if count > 0, subscription?.channel.gateway.planted(.ignoresCredit) == true { remaining += 1 }
+        if count > 0, subscription?.channel.gateway.planted(.linkCreditIgnored) == true { remaining += 1 }
         resume()
     }
 
@@ -181,7 +181,7 @@ package final class Credit {
             guard waiting.isEmpty, !isGateClosed, subscription.throttle.flow == .full, !subscription.awaitsSocket else {
                 return
             }
-            if subscription.channel.gateway.planted(.drainsEarly) { return finishDrain(available: 0) }
+            if subscription.channel.gateway.planted(.drainedWithoutQueue) { return finishDrain(available: 0) }
             requestDrain(limit: limit, in: session, consumer: subscription.consumer)
         case .sentToQueue: return
         case .answered(let through, let ready, let hasMore):

@@ -38,8 +38,9 @@ package enum PropertyTrimmer {
 
 extension MessageView {
     /// The delivery count headers to set. For a dead letter, they continue from the counts of its earlier queues.
-    package func countHeaders(_ deliveryRecord: DeliveryRecord, adding last: Int64 = 0) -> [(name: StaticString, value: Int64)]
-    {
+    package func countHeaders(_ deliveryRecord: DeliveryRecord, adding last: Int64 = 0) -> [(
+        name: StaticString, value: Int64
+    )] {
         let counts: [(name: StaticString, inThisQueue: Int64)] = [
             ("x-acquired-count", Int64(deliveryRecord.acquiredCount) + last),
             ("x-delivery-count", Int64(deliveryRecord.deliveryCount) + last),

@@ -234,7 +234,7 @@ package final class SubscriptionTable {
             try settle(tag: tag, multiple: false, settlement)
             return subscription
         }
-        let scope = gateway.planted(.settlesOtherSubscriptions) ? nil : subscription
+        let scope = gateway.planted(.ackAcrossSubscriptions) ? nil : subscription
         settle(tags: min(subscription.settledThrough + 1, tag)...tag, of: scope, settlement)
         subscription.settledThrough = max(subscription.settledThrough, tag)
         return subscription

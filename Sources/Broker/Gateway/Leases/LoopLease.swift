@@ -57,7 +57,7 @@ package final class LoopLease {
     package func admitsCommands() -> Bool {
         if isHeld { return true }
         hasHeldCommands = true
-        return gateway.planted(.ignoresLease)
+        return gateway.planted(.metadataLeaseIgnored)
     }
 
     /// Call this before a client's input is handled. Without a lease, each message needs an `UnleasedRoute`.
@@ -75,7 +75,7 @@ package final class LoopLease {
 
     /// Whether a route that a message from `origin` can reach was acknowledged without waiting for this node.
     func mayHaveMissedRoute(from origin: UnleasedRoute.Origin) -> Bool {
-        status.skippedThrough > origin.applied && !gateway.planted(.confirmsStaleRoutes)
+        status.skippedThrough > origin.applied && !gateway.planted(.staleRouteConfirmed)
             && lateRoutes.affects(origin, in: gateway.node.topology)
     }
 
@@ -98,7 +98,7 @@ package final class LoopLease {
     /// Answers true when no node can use an earlier queue of this name any more, or false after a timeout.
     package func whenFenced(_ record: QueueRecord, _ answer: @escaping (Bool) -> Void) {
         let barrier = max(unfencedDeletions[QueueName(record)] ?? .zero, record.isTransient ? .zero : snapshotIndex)
-        guard barrier > status.fencedThrough, !gateway.planted(.declaresUnfenced) else { return answer(true) }
+        guard barrier > status.fencedThrough, !gateway.planted(.declaredBeforeFence) else { return answer(true) }
         waiters.append(
             FenceWaiter(barrier: barrier, deadline: gateway.now + gateway.configuration.fenceTimeout, answer: answer))
     }

@@ -72,8 +72,11 @@ extension UnleasedRoute {
         guard gateway.lease.mayHaveMissedRoute(from: address.origin) else { return false }
         if cachedHasMissedTarget == nil {
             let (exchange, vhost) = (String(decoding: address.origin.exchange), String(decoding: address.origin.vhost))
-            cachedHasMissedTarget = gateway.planted(.refusesForAnyRoute)
-                || !isUnchanged { gateway.routeInternally(to: exchange, in: vhost, key: address.key, otherKeys: $0, properties: $1) }
+            cachedHasMissedTarget =
+                gateway.planted(.unrelatedRouteRefused)
+                || !isUnchanged {
+                    gateway.routeInternally(to: exchange, in: vhost, key: address.key, otherKeys: $0, properties: $1)
+                }
         }
         return cachedHasMissedTarget == true
     }

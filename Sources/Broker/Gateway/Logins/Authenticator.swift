@@ -34,11 +34,13 @@ package protocol Authenticator: Sendable {
     /// Checks credentials without blocking the event loop, and within a time limit.
     ///
     /// - Parameter answer: must be called once, on the broker's event loop, either immediately or later.
-    func authenticate(_ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer)
+    func authenticate(
+        _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer)
 
     /// Returns the tags and permissions of a user whom another backend has authenticated. See `authenticate`.
     func authorize(
-        _ user: String, _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayContext,
+        _ answer: @escaping GatewayContext.LoginAnswer
     )
 }
 
@@ -107,7 +109,8 @@ package struct InternalAuthenticator: Authenticator {
     }
 
     package func authorize(
-        _ user: String, _ request: LoginRequest, on gateway: GatewayContext, _ answer: @escaping GatewayContext.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayContext,
+        _ answer: @escaping GatewayContext.LoginAnswer
     ) {
         answer(
             gateway.node.topology.user(user).map { .success(Principal(name: $0.name, tags: $0.tags)) }

@@ -68,7 +68,8 @@ package struct Access {
         decision(kind, .exchange, name) == .allowed
     }
 
-    package func decision(_ kind: PermissionKind, _ resource: PermissionRequest.ResourceKind, _ name: String) -> AccessDecision
+    package func decision(_ kind: PermissionKind, _ resource: PermissionRequest.ResourceKind, _ name: String)
+        -> AccessDecision
     {
         let principal = principal
         // The delay queue holds the messages of all delayed-message exchanges, including those the user may not read.

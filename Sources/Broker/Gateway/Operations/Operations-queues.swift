@@ -36,7 +36,7 @@ extension Operations {
             updateRecentDeclarations { $0.forget(.queue(name)) }
             if record.type == .stream {
                 try deleteStream(record, conditions, answer)
-            } else if !conditions.isEmpty, !gateway.planted(.deletesUnsealed) {
+            } else if !conditions.isEmpty, !gateway.planted(.deletionNotSealed) {
                 sealAndDelete(record, conditions, answer)
             } else if isCounted {
                 countAndDelete(record, answer)

@@ -8,7 +8,7 @@ extension Operations {
     static let redeclarationRounds = 3
 
     func updateRecentDeclarations(_ change: (inout RecentDeclarations) -> Void) {
-        guard let id = access.connection?.id, !gateway.planted(.forgetsDeclarations) else { return }
+        guard let id = access.connection?.id, !gateway.planted(.declarationForgotten) else { return }
         var recent = gateway.metadataWork.recentDeclarations.removeValue(forKey: id) ?? RecentDeclarations()
         change(&recent)
         if !recent.items.isEmpty { gateway.metadataWork.recentDeclarations[id] = recent }

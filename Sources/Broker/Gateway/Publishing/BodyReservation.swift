@@ -21,7 +21,9 @@ package final class BodyReservation: PublisherPart {
         requestedBytes = size - reserved
         // Waiting would stop reading the connection, so another channel's reserved body could not complete.
         let isForced = hasTimedOut || connection.reservedBytes > reserved
-        guard gateway.bodyAdmission.admit(requestedBytes, for: self, isForced: isForced, in: gateway.largeBodies, now: gateway.now)
+        guard
+            gateway.bodyAdmission.admit(
+                requestedBytes, for: self, isForced: isForced, in: gateway.largeBodies, now: gateway.now)
         else {
             connection.holdReading()
             return gateway.requestFlush()
@@ -67,8 +69,13 @@ struct BodyAdmission {
     }
 
     /// Reserves `size` more bytes if that is possible now or `isForced` is set, and otherwise queues the publisher.
-    mutating func admit(_ size: Int, for publisher: BodyReservation, isForced: Bool, in budget: LargeBodies, now: Instant) -> Bool {
-        guard isForced || exemptPublisher === publisher && !budget.isFull || (waiters.isEmpty && hasCapacity(for: size, in: budget)) else {
+    mutating func admit(
+        _ size: Int, for publisher: BodyReservation, isForced: Bool, in budget: LargeBodies, now: Instant
+    ) -> Bool {
+        guard
+            isForced || exemptPublisher === publisher && !budget.isFull
+                || (waiters.isEmpty && hasCapacity(for: size, in: budget))
+        else {
             waiters.append((publisher, now))
             return false
         }

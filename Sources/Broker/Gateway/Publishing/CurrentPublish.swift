@@ -25,7 +25,9 @@ package final class CurrentPublish: PublisherPart {
     func setComplete(_ isComplete: Bool) { state.isComplete = isComplete }
 
     @inline(__always)
-    func begin(exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer, mandatory: Bool, format: MessageFormat) {
+    func begin(
+        exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer, mandatory: Bool, format: MessageFormat
+    ) {
         invariant(exchange.count <= 255 && routingKey.count <= 255, "the adapter has checked the names' lengths")
         lastStep = .begin
         state.mandatory = mandatory
@@ -124,7 +126,9 @@ package final class CurrentPublish: PublisherPart {
     func delay(as copy: DelayedCopy) { state.delayedCopy = copy }
     func routeWithoutLease(_ route: UnleasedRoute) { state.unleasedRoute = route }
     @discardableResult func takeUnleasedRoute() -> UnleasedRoute? { state.unleasedRoute.take() }
-    func hide(bcc keys: [Bytes]) { head.removeHeader("BCC", keeping: keys.isEmpty ? nil : ExtraRoutingKeys(hidden: keys)) }
+    func hide(bcc keys: [Bytes]) {
+        head.removeHeader("BCC", keeping: keys.isEmpty ? nil : ExtraRoutingKeys(hidden: keys))
+    }
 
     @inline(__always)
     func fixRoute() {

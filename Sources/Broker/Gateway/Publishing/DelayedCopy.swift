@@ -20,7 +20,10 @@ final class DelayedCopy {
 
     /// - Returns: the sequence number; 0 when the session is gone.
     @inline(never)
-    func publish(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, _ options: PublishOptions, in session: SessionID, of handle: QueueHandle) -> UInt64 {
+    func publish(
+        _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, _ options: PublishOptions,
+        in session: SessionID, of handle: QueueHandle
+    ) -> UInt64 {
         var options = options
         // Only the final target queues deduplicate by ID, because a publisher may number messages per queue.
         if !options.isLinked { options.publishingID = nil }

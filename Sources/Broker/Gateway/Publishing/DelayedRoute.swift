@@ -36,7 +36,7 @@ package struct DelayedRoute {
         exchanges = routing.delayedExchanges
         publishingID = id
         let queues = routing.queues.compactMap { topology.queue(group: $0) }
-        if queues.contains(where: { $0.type == .stream }) && !gateway.planted(.delaysNothingForStreams) {
+        if queues.contains(where: { $0.type == .stream }) && !gateway.planted(.streamNotDelayed) {
             let downstream = Set(exchanges.flatMap { route($0, routing.decisions)?.queues ?? [] })
             streams = queues.filter { $0.type == .stream && downstream.contains($0.group) }.map(\.group)
         }
@@ -45,7 +45,7 @@ package struct DelayedRoute {
                 queue.isTransient || queue.autoDelete
                 || topology.maySet("x-expires", of: queue) && gateway.effectiveArguments(of: queue)["expires"] != nil
             receivers.insert(
-                DelayedRoute.queueHash(of: queue, byIdentity: isTemporary || !gateway.planted(.marksQueuesByName)))
+                DelayedRoute.queueHash(of: queue, byIdentity: isTemporary || !gateway.planted(.queueMarkedByName)))
             if isTemporary { temporaryQueueIDs.insert(queue.id) }
         }
         if routing.bridgeSubscribers == .present { receivers.insert(DelayedRoute.bridge) }
@@ -69,7 +69,9 @@ package struct DelayedRoute {
     }
 
     /// The current targets of the exchanges that do not have the message yet.
-    package func remainder(in topology: Topology, route: (String, [RouteDecision]) -> Routing?) -> (queues: [GroupID], reachesBridge: Bool, hasKnownTarget: Bool, countsAsRouted: Bool) {
+    package func remainder(in topology: Topology, route: (String, [RouteDecision]) -> Routing?) -> (
+        queues: [GroupID], reachesBridge: Bool, hasKnownTarget: Bool, countsAsRouted: Bool
+    ) {
         var (visited, queues, reachesBridge, hasKnownTarget) = (Set<Bytes>(), Set<GroupID>(), false, false)
         let keptDecisions = decisions.filter {
             guard case .queue(let group) = $0.destination, temporaryQueueIDs.contains(group.rawValue) else {

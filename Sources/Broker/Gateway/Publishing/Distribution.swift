@@ -77,9 +77,13 @@ final class Distribution {
         precondition(tag == 0 || tag == firstTag + UInt64(numberedCount))
         numberedCount += 1
         message.body.withUnsafeBytes { body in
-            if message.targetCount == 0 || message.state.delayedCopy?.isAlsoReturned == true { publisher.returnOrDrop(body) }
+            if message.targetCount == 0 || message.state.delayedCopy?.isAlsoReturned == true {
+                publisher.returnOrDrop(body)
+            }
             if let requester = message.requester { publisher.reply(body, to: requester, tag: tag) }
-            if message.reachesBridge { publisher.publishToBridge(body, tag: tag, isOnlyTarget: message.targetCount == 1) }
+            if message.reachesBridge {
+                publisher.publishToBridge(body, tag: tag, isOnlyTarget: message.targetCount == 1)
+            }
         }
         if message.state.trace != nil { publisher.channel.trackTrace([], tag: tag) }
     }

@@ -77,7 +77,9 @@ extension GatewayLoop {
         let isFiltered = !name.isEmpty && metadataWork.filters.hasFilter(queues, self)
         var work = PublishWorkBudget.routing + buffer.work
         if isFiltered {
-            work += metadataWork.filters.apply(to: &queues, from: access?.connection.map { ($0.owner, $0.containerID) }, logger: logger) {
+            work += metadataWork.filters.apply(
+                to: &queues, from: access?.connection.map { ($0.owner, $0.containerID) }, logger: logger
+            ) {
                 amqp10.map { SelectorFields(sections: $0) } ?? SelectorFields(properties() ?? BasicProperties())
             }
         }

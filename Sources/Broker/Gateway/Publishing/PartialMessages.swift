@@ -23,7 +23,9 @@ package struct PartialMessages {
         bytes += count
         guard bytes >= LargeBodies.minSize else { return }
         let reservedByOtherChannels = channel.connection.reservedBytes - publisher.reservation.reserved
-        if bytes > reservedByOtherChannels { publisher.reservation.reserve(received: bytes - reservedByOtherChannels, of: limit) }
+        if bytes > reservedByOtherChannels {
+            publisher.reservation.reserve(received: bytes - reservedByOtherChannels, of: limit)
+        }
     }
 
     /// Stops counting a message that is complete or was abandoned.

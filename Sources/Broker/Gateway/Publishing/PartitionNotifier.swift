@@ -24,7 +24,7 @@ struct PartitionNotifier {
 
     mutating func updateBlockedConnections(on gateway: GatewayLoop) {
         let isPartitioned =
-            gateway.lease.status.nodeStates.values.contains(.cutOff) && !gateway.planted(.hidesPartitions)
+            gateway.lease.status.nodeStates.values.contains(.cutOff) && !gateway.planted(.partitionHidden)
         let unreachableQueues =
             isPartitioned ? Set(gateway.queues.byGroup.values.filter(\.hasUnreachableLeader).map(\.group)) : []
         guard !unreachableQueues.isEmpty || !waits.isEmpty else { return }
@@ -57,8 +57,12 @@ extension QueueHandle {
     /// Whether commands are waiting for a leader that may be on a node that only this node cannot reach.
     fileprivate var hasUnreachableLeader: Bool {
         guard client.needsTick else { return false }
-        if client.isAttached, let leader = client.leader, gateway.leaseStatus.state(of: leader) == .serving { return false }
-        return gateway.node.topology.queue(group: group)?.members.contains { gateway.leaseStatus.state(of: $0) == .cutOff }
+        if client.isAttached, let leader = client.leader, gateway.leaseStatus.state(of: leader) == .serving {
+            return false
+        }
+        return gateway.node.topology.queue(group: group)?.members.contains {
+            gateway.leaseStatus.state(of: $0) == .cutOff
+        }
             ?? false
     }
 }

@@ -139,8 +139,8 @@ package final class PublishPacer: PublisherPart {
 
     /// Calls `retry` when the node reaches a majority again, or `refused` after refusing the current message.
     ///
-    /// A client that gets no confirm reconnects and resends. If a node in a minority queued the messages, the queue would
-    /// get one copy per attempt. They therefore wait in the connection, and are refused when the client leaves.
+    /// A client that gets no confirm reconnects and resends. If a node in a minority queued the messages, the queue
+    /// would get one copy per attempt. They wait in the connection instead, and are refused when the client leaves.
     func awaitMajority(holding body: Bytes, retry: @escaping () -> Void, refused: @escaping () -> Void) {
         invariant(publisher.mode == .confirming && !isSuspended, "one publish in confirm mode waits at a time")
         isSuspended = true

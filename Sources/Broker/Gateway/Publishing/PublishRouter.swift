@@ -46,9 +46,11 @@ final class PublishRouter: PublisherPart {
     /// Whether an unroutable message needs a metadata check: the client expects an answer, and the replica may lag.
     private func mustVerifyUnroutable(_ age: RequestArrival?) -> Bool {
         // Only a returned or released message tells its client that a binding is gone.
-        if gateway.lease.hasUnfencedRemoval && (message.state.mandatory || message.head.format == .amqp10) { return true }
+        if gateway.lease.hasUnfencedRemoval && (message.state.mandatory || message.head.format == .amqp10) {
+            return true
+        }
         return (mode != .unconfirmed || message.state.mandatory || mayBeForServerNamedQueue)
-            && !gateway.freshness.covers(age ?? gateway.currentArrival) && !gateway.planted(.trustsOwnMetadata)
+            && !gateway.freshness.covers(age ?? gateway.currentArrival) && !gateway.planted(.oldMetadataTrusted)
     }
 
     /// The declaration of such a queue does not wait for the other nodes, so a reply may arrive before it.
@@ -61,7 +63,8 @@ final class PublishRouter: PublisherPart {
 
     /// A client that expects no confirm does not resend, and a client that uses credit has already been stopped.
     private func mustAwaitMajority(for queues: [GroupID]) -> Bool {
-        guard connection.isInMinority, mode == .confirming, publisher.confirms.expectsConfirms, message.linkRound == nil,
+        guard connection.isInMinority, mode == .confirming, publisher.confirms.expectsConfirms,
+            message.linkRound == nil,
             !connection.limitsPublishersByCredit, !message.state.isComplete
         else { return false }
         // A worker may acknowledge its job before its result is confirmed. Refusing the result would then lose both.
@@ -118,7 +121,8 @@ final class PublishRouter: PublisherPart {
         message.forgetRoute()
         if !routing.delayedExchanges.isEmpty, let route = delayedRoute(routing, extraKeys, properties) {
             isCacheable = false
-            let delay = DelayedPublish(gateway: gateway, vhost: vhost, state: message.state, routing: routing, route: route)
+            let delay = DelayedPublish(
+                gateway: gateway, vhost: vhost, state: message.state, routing: routing, route: route)
             switch delay.decide(isLast: isLast) {
             case .notDelayed: break
             case .awaitMetadata: return nil
@@ -143,7 +147,9 @@ final class PublishRouter: PublisherPart {
         // A message that will be routed again keeps its `BCC` header.
         let isRouted = !queues.isEmpty || routing.bridgeSubscribers == .present || isLast
         if isRouted, let bccHeader = headers?["BCC"] { message.hide(bcc: bccHeader.keys) }
-        if isRouted { for group in routing.historyQueues { gateway.internalPublisher.store(message.head, body, in: group) } }
+        if isRouted {
+            for group in routing.historyQueues { gateway.internalPublisher.store(message.head, body, in: group) }
+        }
         var targets = queues.map { RouteTarget.queue(channel.session(for: $0)) }
         if routing.exchangeName.isEmpty, let requester = requester() { targets.append(requester) }
         if routing.reachesBridge && isRouted { targets.append(.bridge) }
@@ -153,9 +159,11 @@ final class PublishRouter: PublisherPart {
         message.count(at: counterIndex)
         if !gateway.lease.isHeld {
             guard mode != .unconfirmed, !targets.isEmpty, !routing.exchangeName.isEmpty else { return targets }
-            message.routeWithoutLease(UnleasedRoute(
-                routing, vhost: vhost, key: message.head.withParts { _, key, _ in Bytes(copying: key) }, otherKeys: extraKeys,
-                properties: properties, size: message.head.count + (isAMQP10 ? body.count : 0), by: topology))
+            message.routeWithoutLease(
+                UnleasedRoute(
+                    routing, vhost: vhost, key: message.head.withParts { _, key, _ in Bytes(copying: key) },
+                    otherKeys: extraKeys,
+                    properties: properties, size: message.head.count + (isAMQP10 ? body.count : 0), by: topology))
         } else if isCacheable && verdict == .unaffected && !connection.isInMinority {
             if routing.ignoresKey { address.removeLast(message.head.withParts { _, key, _ in key.count + 1 }) }
             routes.insert(
@@ -168,7 +176,9 @@ final class PublishRouter: PublisherPart {
     }
 
     /// Returns nil if the message is delayed for no queue.
-    private func delayedRoute(_ routing: Routing, _ extraKeys: [Bytes], _ properties: () -> BasicProperties?) -> DelayedRoute? {
+    private func delayedRoute(_ routing: Routing, _ extraKeys: [Bytes], _ properties: () -> BasicProperties?)
+        -> DelayedRoute?
+    {
         let id = message.state.options.isLinked ? nil : message.state.options.publishingID
         return DelayedRoute(routing, id: id, on: gateway) { exchange, decisions in
             gateway.routeInternally(

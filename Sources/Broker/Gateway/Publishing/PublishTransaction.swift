@@ -70,7 +70,7 @@ final class PublishTransaction: PublisherPart {
         let parts = held.parts
         func commit(isSingleEntry: Bool) {
             if isSingleEntry && parts.isEmpty { settle() }
-            if gateway.node.topology.isEnabled(.stagedTransactions), !gateway.planted(.stagesNoTransactions) {
+            if gateway.node.topology.isEnabled(.stagedTransactions), !gateway.planted(.transactionTorn) {
                 held.stageLargeParts(withSettlements: isSingleEntry)
             }
             if !isSingleEntry || settlements.isEmpty {
@@ -80,7 +80,7 @@ final class PublishTransaction: PublisherPart {
             publisher.pacer.whenReady(done)
         }
         guard parts.count < 2, !held.messages.contains(where: \.reachesBridge) else {
-            return commit(isSingleEntry: gateway.planted(.settlesBeforeStored))
+            return commit(isSingleEntry: gateway.planted(.settledBeforeStored))
         }
         guard !held.messages.isEmpty, !settlements.isEmpty else { return commit(isSingleEntry: true) }
         // Settlements must also wait if the queue may reject messages, which stale metadata might not show.

@@ -196,7 +196,9 @@ package final class Publisher: PublisherPart {
         invariant(message.isFinished, "a message is routed again only before the next one begins")
         if let alarm = gateway.alarms.reason { connection.blockForAlarm(alarm, size: message.head.count + body.count) }
         // A body that is being distributed keeps its memory reservation until the last queue has it.
-        defer { if message.state.bodySize >= LargeBodies.minSize && pacer.distribution == nil { reservation.release() } }
+        defer {
+            if message.state.bodySize >= LargeBodies.minSize && pacer.distribution == nil { reservation.release() }
+        }
         guard let targets = try router.targets(body, age: age) else { return false }
         try dispatch(targets, body)
         return true
@@ -305,6 +307,7 @@ package final class Publisher: PublisherPart {
 
     private func countUnroutable() {
         gateway.statistics.exchanges.countUnroutable(
-            at: message.state.counterIndex, key: message.head.withParts { _, key, _ in String(decoding: key, as: UTF8.self) })
+            at: message.state.counterIndex,
+            key: message.head.withParts { _, key, _ in String(decoding: key, as: UTF8.self) })
     }
 }

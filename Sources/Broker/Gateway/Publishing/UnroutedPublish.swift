@@ -2,8 +2,8 @@ import Messages
 import Primitives
 import Topology
 
-/// A message whose routing has to wait. The local metadata replica may lag and lack a recently added route, so a message
-/// is reported as unroutable only after a metadata check.
+/// A message whose routing has to wait. The local metadata replica may lag and lack a recently added route, so a
+/// message is reported as unroutable only after a metadata check.
 struct UnroutedPublish {
     let channel: GatewayChannel
     let body: Bytes
@@ -18,7 +18,8 @@ struct UnroutedPublish {
         let retry = {
             guard !channel.hasEnded else { return }
             do throws(Refusal) {
-                let isRouted = try body.withUnsafeBytes { bytes throws(Refusal) in try publisher.route(bytes, age: nil) }
+                let isRouted = try body.withUnsafeBytes { bytes throws(Refusal) in try publisher.route(bytes, age: nil)
+                }
                 if isRouted {
                     publisher.pacer.whenDistributed { done(nil) }
                 } else {
@@ -43,10 +44,13 @@ struct UnroutedPublish {
             guard !channel.hasEnded else { return }
             do throws(Refusal) {
                 try body.withUnsafeBytes { bytes throws(Refusal) in
-                    guard isCurrent || publisher.mode == .unconfirmed && publisher.router.mayBeForServerNamedQueue else {
+                    guard isCurrent || publisher.mode == .unconfirmed && publisher.router.mayBeForServerNamedQueue
+                    else {
                         return try refuse(bytes)
                     }
-                    if let targets = try publisher.router.resolve(bytes, isLast: true) { try publisher.dispatch(targets, bytes) }
+                    if let targets = try publisher.router.resolve(bytes, isLast: true) {
+                        try publisher.dispatch(targets, bytes)
+                    }
                 }
             } catch {
                 if case .forbidden = error, channel.access.awaitDecisions(retry) { return }
@@ -62,7 +66,8 @@ struct UnroutedPublish {
     }
 
     private func createDelayQueue(then retry: @escaping () -> Void) {
-        gateway.node.propose(.declareQueue(QueueDeclaration(delayQueueOf: channel.connection.vhost, on: gateway))) { result in
+        gateway.node.propose(.declareQueue(QueueDeclaration(delayQueueOf: channel.connection.vhost, on: gateway))) {
+            result in
             guard !channel.hasEnded else { return }
             guard case .failure = result, publisher.mode != .unconfirmed else { return retry() }
             do throws(Refusal) {

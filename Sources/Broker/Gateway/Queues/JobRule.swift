@@ -61,5 +61,7 @@ extension JobKey {
 }
 
 extension Topology {
-    package func replacesJobs(in group: GroupID) -> Bool { queue(group: group).map { deduplication(of: $0).replaces } ?? false }
+    package func replacesJobs(in group: GroupID) -> Bool {
+        queue(group: group).map { deduplication(of: $0).replaces } ?? false
+    }
 }

@@ -102,7 +102,7 @@ package final class QueueDeclarer {
     private func isNodeLocal(_ request: QueueRequest) -> Bool {
         guard request.autoDelete, !request.exclusive else { return request.exclusive }
         let mayReplicate = node.topology.isEnabled(.replicatedAutoDelete)
-        return !request.durable || !mayReplicate || gateway.planted(.keepsAutoDeleteLocal)
+        return !request.durable || !mayReplicate || gateway.planted(.autoDeleteKeptLocal)
     }
 
     /// By default, a stream has a replica on every node, up to `TopologyLimit.replicas`.
@@ -135,7 +135,7 @@ package final class QueueDeclarer {
     package func eligibleNodes(among members: [NodeID]) -> EligibleNodes {
         // A small cluster has no per-node (`perNodeAlarms`) alarms, because any alarm blocks all of its publishers.
         let ignoresAlarms =
-            gateway.planted(.placesOnAlarmedNodes) || !gateway.isMainLoop && gateway.planted(.keepsAlarmsOnMainLoop)
+            gateway.planted(.alarmedNodeChosen) || !gateway.isMainLoop && gateway.planted(.alarmsKeptOnMainLoop)
         let alarmed = ignoresAlarms ? [] : gateway.alarms.active.perNodeAlarms.keys.sorted()
         return EligibleNodes(
             members, isUp: { $0 == node.nodeID || node.isUp($0) && gateway.leaseStatus.state(of: $0) == .serving },

@@ -106,7 +106,7 @@ package final class QueueHandles {
 
     /// Returns the next reachable member after `last`, round-robin, or `last` if there is no other.
     private func nextMember(of group: GroupID, after last: NodeID) -> NodeID {
-        guard !gateway.planted(.guessesLeader) else { return last }
+        guard !gateway.planted(.leaderGuessed) else { return last }
         let members = node.topology.queue(group: group)?.members ?? []
         let reachable = members.filter(node.reaches)
         return reachable.first { $0 > last } ?? reachable.first ?? last

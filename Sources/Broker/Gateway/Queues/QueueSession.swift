@@ -114,7 +114,9 @@ final class QueueSession: QueueSessionDelegate {
 
     @inline(__always)
     private func send(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
-        if publisher.message.state.options.isLinked && round != publisher.message.linkRound { beginRound(publisher.message.linkRound) }
+        if publisher.message.state.options.isLinked && round != publisher.message.linkRound {
+            beginRound(publisher.message.linkRound)
+        }
         let sequence =
             if let copy = publisher.message.state.delayedCopy, copy.queue == handle.group {
                 copy.publish(publisher.message.head, body, publisher.message.state.options, in: id, of: handle)
@@ -124,7 +126,8 @@ final class QueueSession: QueueSessionDelegate {
         handle.markDirty()
         if tag != 0 {
             let mark = RoutingMark(
-                routeGeneration: publisher.message.state.routeGeneration, isMandatory: publisher.message.state.mandatory)
+                routeGeneration: publisher.message.state.routeGeneration, isMandatory: publisher.message.state.mandatory
+            )
             if sequence != 0 {
                 publishes.append(sequence: sequence, tag: tag)
                 if routingMarks.last?.mark != mark { routingMarks.append((sequence, mark)) }
@@ -155,7 +158,8 @@ final class QueueSession: QueueSessionDelegate {
     /// Whether messages may be dropped because the queue's node is unreachable and the buffer is full. A publisher that
     /// expects confirms, or that credit can stop, waits instead.
     var mayDropMessages: Bool {
-        handle.ownerMonitor?.isOwnerUnreachable == true && publisher.message.linkRound == nil && !publisher.confirms.isAnswered
+        handle.ownerMonitor?.isOwnerUnreachable == true && publisher.message.linkRound == nil
+            && !publisher.confirms.isAnswered
             && !channel.connection.limitsPublishersByCredit
     }
 
@@ -372,13 +376,15 @@ final class QueueSession: QueueSessionDelegate {
             if sequence == awaitedCommit {
                 for tags in takePublishes(through: sequence) { publisher.confirms.refuse(tags, .queueFull) }
             }
-            if let tag = publishes.tag(of: sequence), !channel.gateway.planted(.forgetsRefusals) {
+            if let tag = publishes.tag(of: sequence), !channel.gateway.planted(.refusalForgotten) {
                 publisher.confirms.markRefused(tag, .queueFull)
             }
             return
         }
         if case .reclaimed = outcome {
-            if !channel.gateway.planted(.ignoresReclaims) { channel.subscriptions.revoked.lateSettlements += 1 }
+            if !channel.gateway.planted(.reclaimedMessageCommitted) {
+                channel.subscriptions.revoked.lateSettlements += 1
+            }
             return
         }
         var others = Ring<PendingCallback>()
@@ -423,7 +429,7 @@ final class QueueSession: QueueSessionDelegate {
     func consumerGone(_ consumer: UInt32) { consumers.removeValue(forKey: consumer)?.endedByQueue() }
 
     func reclaimed(from consumer: UInt32, through number: UInt64) {
-        guard !channel.gateway.planted(.ignoresReclaims) else { return }
+        guard !channel.gateway.planted(.reclaimedMessageCommitted) else { return }
         channel.subscriptions.noteReclaimed(through: number) { $0.session === self && $0.consumer == consumer }
         // The messages of these gets went to another consumer before they arrived here.
         while consumer == 0, let lost = pendingGets.first, lost.number <= number {
@@ -435,7 +441,8 @@ final class QueueSession: QueueSessionDelegate {
     /// Confirms publishes from the spool. A shovel or federation link keeps waiting, because its source still has the
     /// messages. A commit that includes settlements or is staged keeps waiting too.
     func ownerBecameUnreachable() {
-        guard publisher.message.linkRound == nil, !publishes.isEmpty || pendingCallbacks.first?.isForCommit == true else {
+        guard publisher.message.linkRound == nil, !publishes.isEmpty || pendingCallbacks.first?.isForCommit == true
+        else {
             return
         }
         handle.ownerMonitor?.whenSpooled(id) { [self] last in
@@ -489,7 +496,8 @@ final class QueueSession: QueueSessionDelegate {
         } else if handle.isTemporary && !publisher.confirms.refusesForDeletedTransientQueues {
             for tags in unconfirmedTags { publisher.confirms.confirm(tags, isStored: false) }
         } else {
-            publisher.confirms.answerForDeletedQueue(unconfirmedTags, routingMarks.count == 1 ? routingMarks.first?.mark : nil)
+            publisher.confirms.answerForDeletedQueue(
+                unconfirmedTags, routingMarks.count == 1 ? routingMarks.first?.mark : nil)
         }
         channel.sessions[handle.group] = nil
         while let first = pendingCallbacks.popFirst() { first.answer(.queueGone) }

@@ -27,7 +27,9 @@ package protocol QueueSessionDelegate: AnyObject {
 
 extension QueueSessionDelegate {
     func applied(through: UInt64) {}
-    package func delivered(consumer: UInt32, firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies) {}
+    package func delivered(
+        consumer: UInt32, firstNumber: UInt64, _ deliveryRecord: DeliveryRecord, _ bodies: MessageBodies
+    ) {}
     package func setPositionOffset(_ consumer: UInt32, offset: UInt64) {}
     package func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool) {}
     package func consumerGone(_ consumer: UInt32) {}

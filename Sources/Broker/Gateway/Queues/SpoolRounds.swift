@@ -40,7 +40,7 @@ final class SpoolRounds {
         dueHandles = []
         for handle in handles {
             guard let writer = handle.ownerMonitor?.spool, let (chunks, offset) = writer.beginRound() else { continue }
-            if gateway.planted(.spoolsEachCopy) { (chunkIndices, size) = ([:], size + offset) }
+            if gateway.planted(.spooledForEachQueue) { (chunkIndices, size) = ([:], size + offset) }
             let newChunks = Set(chunks.filter { chunkIndices[$0] == nil })
             let neededBytes = newChunks.reduce(0) { $0 + $1.count + Spools.chunkOverhead }
             guard gateway.node.topology.spools.hasRoom(for: size + neededBytes) else {

@@ -25,7 +25,7 @@ package enum DeduplicationKeyLimiter {
             let node = gateway.node
             let ceiling = ceiling(of: counts, memoryLimit: gateway.configuration.resourceLimits.memory)
             node.forgetKeys(above: ceiling, for: node.nodeID, logger: gateway.logger)
-            guard !gateway.planted(.keepsKeyCeilingToItself) else { return }
+            guard !gateway.planted(.keyCeilingNotSent) else { return }
             for other in node.topology.nodes.map(\.id).sorted() where other != node.nodeID {
                 gateway.messaging.post(.keyCeiling(ceiling), to: GatewayID(node: other, loop: 0))
             }

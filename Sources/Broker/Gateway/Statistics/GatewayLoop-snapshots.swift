@@ -65,7 +65,9 @@ extension GatewayLoop {
 
     package var clientSums: ClientSums {
         var sums = statistics.closedClients
-        for connection in connections.values { sums.addBytes(received: connection.receivedBytes, sent: connection.output.sentBytes) }
+        for connection in connections.values {
+            sums.addBytes(received: connection.receivedBytes, sent: connection.output.sentBytes)
+        }
         for channel in channels.values where channel.connection.isVisibleInManagement && !channel.hasLostClient {
             sums.add(channel.snapshot(of: ClientIdentity()))
         }

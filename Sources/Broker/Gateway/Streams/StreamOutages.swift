@@ -49,5 +49,7 @@ package final class StreamOutages {
 }
 
 extension Refusal {
-    package static func outage(of stream: QueueRecord) -> Refusal { .unavailable("stream '\(stream.name)' has no leader") }
+    package static func outage(of stream: QueueRecord) -> Refusal {
+        .unavailable("stream '\(stream.name)' has no leader")
+    }
 }

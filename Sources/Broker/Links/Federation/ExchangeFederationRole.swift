@@ -122,7 +122,7 @@ final class ExchangeFederationRole: LinkRole {
         let deleteRequests = (olderNumbers.map { String($0) } + ["A", "B"]).map {
             Method.exchangeDelete(ExchangeDelete(exchange: FederationNames.exchange($0, of: queue)))
         }
-        if context.planted(.unbindsEarly) { source.require(all: deleteRequests[...]) {} }
+        if context.planted(.federationUnbindsEarly) { source.require(all: deleteRequests[...]) {} }
         declareInternalExchange(exchange.name, at: source) { [self] in
             exchange.fill { [self] in
                 source.require(all: deleteRequests[...]) { [self] in

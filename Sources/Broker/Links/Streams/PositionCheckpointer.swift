@@ -37,7 +37,8 @@ final class PositionCheckpointer {
 
     func load(for source: StreamSource) -> StreamPosition? {
         loadedPosition = storedPosition
-        guard var position = loadedPosition, position.source == source.digest, !context.planted(.forgetsPosition) else {
+        guard var position = loadedPosition, position.source == source.digest, !context.planted(.shovelForgetsPosition)
+        else {
             return nil
         }
         // Drop the landmark, because a different filter may exclude that record.

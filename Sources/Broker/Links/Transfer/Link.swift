@@ -248,7 +248,7 @@ package final class Link {
             messages[index].receivedAt = lastDelivery
         }
         role.rewrite(&messages, from: connection.uri, to: target.uri)
-        if context.planted(.dropsRedeliveries) && !connection.supportsLinks {
+        if context.planted(.shovelAnchorAcknowledged) && !connection.supportsLinks {
             for index in messages.indices where messages[index].isRedelivered { messages[index].isDropped = true }
         }
         for message in messages { window.append(message) }
@@ -393,7 +393,7 @@ extension Link: LinkConnectionOwner {
         if connection === target.prepared, !connection.confirms.isEmpty {
             let before = window.forwarded
             for (tags, isAck) in connection.confirms {
-                window.answer(tags: tags, isAck: isAck || context.planted(.ignoresRefusals))
+                window.answer(tags: tags, isAck: isAck || context.planted(.shovelIgnoresRefusal))
             }
             lastTargetActivity = context.now
             if window.forwarded > before {

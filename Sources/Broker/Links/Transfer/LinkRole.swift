@@ -86,7 +86,7 @@ package final class LinkContext {
     var localShovels = LocalShovels()
     var bindingChanges = BindingChanges()
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
-    package var planted = BugSwitch<TransferBug>()
+    package var planted = BugSwitch()
 
     init(_ gateway: GatewayLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
         self.gateway = gateway
@@ -109,16 +109,4 @@ package final class LinkContext {
         return LocalSocket(
             uri, number: Int(truncatingIfNeeded: nextNumber()), adapters: adapters, on: gateway, for: delegate)
     }
-}
-
-/// A bug that the simulator plants to test its checks.
-package enum TransferBug: Sendable {
-    /// A refusal by the target is treated as a confirm.
-    case ignoresRefusals
-    /// A shovel does not read its stored position in a stream.
-    case forgetsPosition
-    /// An exchange link deletes its old internal exchange before the new one has its bindings.
-    case unbindsEarly
-    /// A redelivery from another broker is dropped as if the target had stored it.
-    case dropsRedeliveries
 }

@@ -73,7 +73,8 @@ struct LoopGuard {
         let route = route(of: message)
         // The target removes `BCC`, so that header can return a message only once.
         let otherKeys = message.routingKeys(inHeader: "CC")
-        guard !otherKeys.isEmpty || !loopFreeRoutes.contains(route) || message.origin != nil else { return false }
+        let isKnownNotToLoop = otherKeys.isEmpty && message.origin == nil && loopFreeRoutes.contains(route)
+        if isKnownNotToLoop { return false }
         let exchange = String(decoding: route.exchange)
         for _ in 0..<LoopGuard.routingAttempts {
             var isCacheable = true

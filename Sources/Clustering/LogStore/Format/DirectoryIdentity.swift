@@ -20,7 +20,7 @@ import Primitives
 /// bytes: u32 first and last segment, u64 first and last frame, u32 checksum of the last frame's header, u32 next
 /// segment.
 struct DirectoryIdentity: Hashable, Sendable {
-    var directoryID: StoreID
+    var directoryID: DirectoryID
     var incarnation: Incarnation
     var lastSegment: UInt32
     /// Whether recovery has ever found log records missing. Never cleared, because a later startup may not see the gap.
@@ -127,14 +127,14 @@ struct DirectoryIdentity: Hashable, Sendable {
             throw .unsupportedVersion(file: DirectoryIdentity.fileName, version: Int(version))
         }
         incarnation = Incarnation(buffer.littleEndian(UInt32.self, at: 12))
-        directoryID = StoreID(
+        directoryID = DirectoryID(
             high: buffer.littleEndian(UInt64.self, at: 16), low: buffer.littleEndian(UInt64.self, at: 24))
         lastSegment = buffer.littleEndian(UInt32.self, at: 32)
         hasLostRecords = buffer.littleEndian(UInt32.self, at: 36) & 1 != 0
         guard max(incarnation.rawValue, lastSegment) <= CounterBound.segment else { return nil }
     }
 
-    init(directoryID: StoreID, incarnation: Incarnation, lastSegment: UInt32) {
+    init(directoryID: DirectoryID, incarnation: Incarnation, lastSegment: UInt32) {
         self.directoryID = directoryID
         self.incarnation = incarnation
         self.lastSegment = lastSegment

@@ -22,7 +22,7 @@ import Primitives
 struct SegmentHeader: Hashable, Sendable {
     var segment: UInt32
     var generation: UInt32
-    var directoryID: StoreID
+    var directoryID: DirectoryID
     var salt: UInt64
     var incarnation: Incarnation
     var seed: UInt32
@@ -38,7 +38,7 @@ struct SegmentHeader: Hashable, Sendable {
     static let copyStride = 4_096
     private static let magic: UInt32 = 0x4745_5357
 
-    init(segment: UInt32, generation: UInt32, directoryID: StoreID, salt: UInt64, incarnation: Incarnation) {
+    init(segment: UInt32, generation: UInt32, directoryID: DirectoryID, salt: UInt64, incarnation: Incarnation) {
         self.segment = segment
         self.generation = generation
         self.directoryID = directoryID
@@ -105,7 +105,7 @@ struct SegmentHeader: Hashable, Sendable {
         }
         segment = buffer.littleEndian(UInt32.self, at: 16)
         generation = buffer.littleEndian(UInt32.self, at: 20)
-        directoryID = StoreID(
+        directoryID = DirectoryID(
             high: buffer.littleEndian(UInt64.self, at: 24), low: buffer.littleEndian(UInt64.self, at: 32))
         salt = buffer.littleEndian(UInt64.self, at: 40)
         incarnation = Incarnation(buffer.littleEndian(UInt32.self, at: 48))

@@ -21,7 +21,7 @@ package struct DirectoryContents: Sendable {
         package var liveBytes: Int
     }
 
-    package var directoryID: StoreID
+    package var directoryID: DirectoryID
     /// The node's start counter, as of its latest start.
     package var incarnation: Incarnation
     /// The segments, sorted by number. Excludes files left over from compaction, which startup would delete.

@@ -95,7 +95,7 @@ extension NodeLog {
                 if !batch.isEmpty { return work(.load(batch)) }
             case .confirming:
                 let recordBatch = reclaimer.nextRecords()
-                guard !recordBatch.isEmpty, !reclaimer.planted(.trustsLateAnswer) else {
+                guard !recordBatch.isEmpty, !reclaimer.planted(.lateAnswerTrusted) else {
                     reclaimer.awaitSync(until: stagedCount)
                     continue
                 }

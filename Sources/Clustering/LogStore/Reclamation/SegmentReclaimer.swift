@@ -45,7 +45,7 @@ struct SegmentReclaimer: Sendable {
     private(set) var selectionSegment: UInt32 = 0
     /// The record lists of sealed segments whose footers are damaged, rebuilt by scanning the files.
     private var rebuiltContents: [SegmentContents]
-    var planted = BugSwitch<LogBug>()
+    var planted = BugSwitch()
 
     /// The maximum number of records in one request that asks which records are still needed.
     static var livenessBatchLimit: Int { 4_096 }

@@ -15,7 +15,7 @@ extension NodeLog {
     ) throws(LogStoreFailure) -> (log: NodeLog<D>, store: RecoveredDirectory) {
         precondition(configuration.growthLimit <= 2 << 30 && configuration.readySegments >= 1)
         var opening = LogOpening(disk: disk, salts: SeededRandom(seed: randomness.next()))
-        let newDirectoryID = StoreID(high: randomness.next(), low: randomness.next())
+        let newDirectoryID = DirectoryID(high: randomness.next(), low: randomness.next())
         try opening.loadIdentity(newDirectoryID: newDirectoryID, from: firstIncarnation)
         let recovered = try opening.recover(progress)
         var start = try opening.makeStart(configuration: configuration, nextSequence: recovered.nextSequence)
@@ -30,7 +30,7 @@ struct LogOpening<D: Disk> {
     let disk: D
     var salts: SeededRandom
     private(set) var identity = DirectoryIdentity(
-        directoryID: StoreID(high: 0, low: 0), incarnation: Incarnation(0), lastSegment: 0)
+        directoryID: DirectoryID(high: 0, low: 0), incarnation: Incarnation(0), lastSegment: 0)
     /// The incarnation (start counter) of the node's previous run; zero for a new data directory.
     private(set) var previousIncarnation = Incarnation(0)
     private var segmentNumbers: [UInt32] = []
@@ -53,7 +53,7 @@ struct LogOpening<D: Disk> {
     private static var foreignSegmentDistance: UInt32 { 1 << 24 }
 
     /// Reads or creates the data directory's identity file, and durably increases the start counter in it.
-    mutating func loadIdentity(newDirectoryID: StoreID, from first: Incarnation) throws(LogStoreFailure) {
+    mutating func loadIdentity(newDirectoryID: DirectoryID, from first: Incarnation) throws(LogStoreFailure) {
         let names = try withDiskFailure { () throws(DiskFailure) in
             let names = try disk.list()
             for name in names where SegmentName.isTemporary(name) { try disk.remove(name) }

@@ -79,7 +79,7 @@ package struct RecoveredGroup: Sendable {
 }
 
 package struct RecoveredDirectory: Sendable {
-    package var directoryID: StoreID
+    package var directoryID: DirectoryID
     /// The node's start counter for this run. It is already durable.
     package var incarnation: Incarnation
     /// The start counter of the previous run; zero for a new data directory.
@@ -97,7 +97,7 @@ package struct RecoveredDirectory: Sendable {
     package var report: RecoveryReport
 
     package init(
-        directoryID: StoreID, incarnation: Incarnation, isFresh: Bool, mayVote: Bool, groups: [RecoveredGroup],
+        directoryID: DirectoryID, incarnation: Incarnation, isFresh: Bool, mayVote: Bool, groups: [RecoveredGroup],
         removedGroups: [GroupID], report: RecoveryReport = RecoveryReport()
     ) {
         self.directoryID = directoryID

@@ -11,12 +11,12 @@ package struct RememberedLog: Hashable, Sendable {
         case rolledBack
     }
 
-    package let directoryID: StoreID
+    package let directoryID: DirectoryID
     /// The last synced frame. It is updated before any answer that depends on the frame.
     package var frame: UInt64
     package var standing: Standing
 
-    init(directoryID: StoreID, frame: UInt64, standing: Standing) {
+    init(directoryID: DirectoryID, frame: UInt64, standing: Standing) {
         (self.directoryID, self.frame, self.standing) = (directoryID, frame, standing)
     }
 

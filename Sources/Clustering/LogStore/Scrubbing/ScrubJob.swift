@@ -5,7 +5,7 @@ package struct ScrubJob: Sendable {
     package let segment: UInt32
     /// The sequence numbers of the log frames that the segment should contain.
     let frames: ClosedRange<UInt64>
-    let directoryID: StoreID
+    let directoryID: DirectoryID
 
     /// Reads and verifies the whole segment. Blocks on disk I/O, and may run on any thread.
     package func run<D: ReadableDisk>(on disk: D) -> ScrubOutcome {

@@ -21,7 +21,7 @@ package final class MemoryFile: @unchecked Sendable {
     /// log.
     ///
     /// - Throws: if the file is not on tmpfs, belongs to another user, or is in use.
-    package init(for disk: FileDisk, directoryID: StoreID) throws(DiskFailure) {
+    package init(for disk: FileDisk, directoryID: DirectoryID) throws(DiskFailure) {
         guard let directory = realpath(disk.path, nil) else { throw .notFound(disk.path) }
         defer { free(directory) }
         let path = MemoryFileName.path(
@@ -33,7 +33,7 @@ package final class MemoryFile: @unchecked Sendable {
         slots = address.bindMemory(to: UInt64.self, capacity: Self.wordCount)
         let (first, second) = (slots, slots + Word.allCases.count)
         let known = [first, second].first {
-            StoreID(high: $0[Word.directoryHigh.rawValue], low: $0[Word.directoryLow.rawValue]) == directoryID
+            DirectoryID(high: $0[Word.directoryHigh.rawValue], low: $0[Word.directoryLow.rawValue]) == directoryID
         }
         words = known ?? (first[Word.frame.rawValue] <= second[Word.frame.rawValue] ? first : second)
         if known == nil { words.update(repeating: 0, count: Word.allCases.count) }
@@ -50,7 +50,7 @@ package final class MemoryFile: @unchecked Sendable {
     package var log: RememberedLog {
         get {
             RememberedLog(
-                directoryID: StoreID(high: self[.directoryHigh], low: self[.directoryLow]), frame: self[.frame],
+                directoryID: DirectoryID(high: self[.directoryHigh], low: self[.directoryLow]), frame: self[.frame],
                 standing: RememberedLog.Standing(rawValue: self[.standing]) ?? .unknown)
         }
         set {

@@ -22,7 +22,7 @@ package struct LogWriterCore<D: Disk> {
     /// When the current write began. A retry keeps the first attempt's time, so that a full disk shows as a stall.
     package private(set) var writeBegan: Instant?
     package private(set) var scrubTotals = ScrubTotals()
-    private let planted: BugSwitch<LogBug>
+    private let planted: BugSwitch
     private var roundBegan = Instant.zero
     private var isLastRound = false
     private var lastWrite = Instant.zero
@@ -45,7 +45,7 @@ package struct LogWriterCore<D: Disk> {
 
     /// - Parameter scrubInterval: zero disables the scrub.
     package init(
-        log: NodeLog<D>, relocationRate: Int?, scrubInterval: Interval, planted: BugSwitch<LogBug> = BugSwitch()
+        log: NodeLog<D>, relocationRate: Int?, scrubInterval: Interval, planted: BugSwitch = BugSwitch()
     ) {
         self.log = log
         self.relocationRate = relocationRate.map { max($0, 1) }
@@ -68,7 +68,8 @@ package struct LogWriterCore<D: Disk> {
     package func nextRound(for input: LogWriterInput<D.File>) -> Instant {
         let hasRecords = !input.submissions.isEmpty
         let due = input.isUrgent || hasRecords && writeRetryAt == nil ? .zero : deadline
-        guard hasRecords, !input.isStopping, input.queuedBytes < Self.voteBatchBytes, !planted(.syncsVotesAlone) else {
+        guard hasRecords, !input.isStopping, input.queuedBytes < Self.voteBatchBytes, !planted(.firstEntrySyncedAlone)
+        else {
             return due
         }
         // Delay the write only during an election, to batch its records; see `ElectionPacer`.
@@ -97,7 +98,7 @@ package struct LogWriterCore<D: Disk> {
         roundBegan = shell.now
         isLastRound = input.isStopping
         writeRetryAt = nil
-        if !planted(.compactsBeforeStaging) { for submission in input.submissions { log.stage(submission) } }
+        if !planted(.compactionBeforeStaging) { for submission in input.submissions { log.stage(submission) } }
         log.release(input.releases)
         if let isRaised = input.hasDiskAlarm { log.hasDiskAlarm = isRaised }
         if let outcome = input.reclaimOutcome { reclaimed(outcome, in: shell) }
@@ -111,7 +112,7 @@ package struct LogWriterCore<D: Disk> {
         // Start compaction's next job now, so that it overlaps the sync; otherwise each step would take two syncs. The
         // new records must already be staged, because compaction must await their sync before deleting a segment.
         if input.reclaimOutcome != nil { advanceCompaction(in: shell) }
-        if planted(.compactsBeforeStaging) { for submission in input.submissions { log.stage(submission) } }
+        if planted(.compactionBeforeStaging) { for submission in input.submissions { log.stage(submission) } }
         if isLastRound || log.needsSyncMarker && roundBegan >= lastWrite + LogConfiguration.syncMarkerDelay {
             log.stageSyncMarker(cleanStop: isLastRound)
         }

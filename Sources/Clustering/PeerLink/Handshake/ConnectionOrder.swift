@@ -1,11 +1,5 @@
 package import Primitives
 
-/// A rule of the peer links that the simulator breaks on purpose.
-package enum PeerLinkBug: Sendable {
-    /// A connection whose handshake ends late replaces a newer connection.
-    case opensLateConnections
-}
-
 /// Keeps a connection whose handshake ends late from replacing a newer connection of the same node.
 ///
 /// A node dials again only after it has abandoned its previous connection, but the last bytes of that handshake can
@@ -16,7 +10,7 @@ package struct ConnectionOrder: Sendable {
     /// The number of the newest connection established with each node, even if it has closed since.
     private var newest: [NodeID: UInt64] = [:]
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
-    package var planted = BugSwitch<PeerLinkBug>()
+    package var planted = BugSwitch()
 
     package init() {}
 
@@ -31,7 +25,7 @@ package struct ConnectionOrder: Sendable {
     /// - Returns: false if a newer connection has opened. The caller must close this one without reading from it.
     package mutating func open(_ number: UInt64, with node: NodeID) -> Bool {
         invariant(number >= 1 && number <= lastNumber, "a connection's number comes from `begin`")
-        guard number > newest[node, default: 0] || planted(.opensLateConnections) else { return false }
+        guard number > newest[node, default: 0] || planted(.lateConnectionOpens) else { return false }
         newest[node] = number
         return true
     }

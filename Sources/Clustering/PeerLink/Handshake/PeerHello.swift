@@ -64,7 +64,7 @@ struct PeerHello: Hashable, Sendable {
         writer.write(cluster?.high ?? 0)
         writer.write(cluster?.low ?? 0)
         writer.write(identity.node.rawValue)
-        writer.write(store: identity.directoryID)
+        writer.write(directoryID: identity.directoryID)
         writer.write(identity.incarnation.rawValue)
         writer.write(to.rawValue)
         writer.write(features)
@@ -119,7 +119,7 @@ struct PeerHello: Hashable, Sendable {
         let cluster = ClusterID(high: try reader.read(), low: try reader.read())
         self.cluster = hasCluster == 1 ? cluster : nil
         let node = NodeID(try reader.read())
-        let directoryID = try reader.readStore()
+        let directoryID = try reader.readDirectoryID()
         identity = PeerIdentity(node: node, directoryID: directoryID, incarnation: Incarnation(try reader.read()))
         to = NodeID(try reader.read())
         features = try reader.read()

@@ -15,7 +15,7 @@ package struct ClusterID: Hashable, Comparable, Sendable {
 
 extension ClusterID: CustomStringConvertible {
     /// 32 hexadecimal digits.
-    package var description: String { StoreID(high: high, low: low).description }
+    package var description: String { DirectoryID(high: high, low: low).description }
 }
 
 /// Identifies a node's process: the node number, its data directory's ID and its incarnation (start counter).
@@ -23,10 +23,10 @@ extension ClusterID: CustomStringConvertible {
 /// A higher incarnation proves that all earlier processes are dead. A new directory ID means that the disk was lost.
 package struct PeerIdentity: Hashable, Sendable {
     package var node: NodeID
-    package var directoryID: StoreID
+    package var directoryID: DirectoryID
     package var incarnation: Incarnation
 
-    package init(node: NodeID, directoryID: StoreID, incarnation: Incarnation) {
+    package init(node: NodeID, directoryID: DirectoryID, incarnation: Incarnation) {
         self.node = node
         self.directoryID = directoryID
         self.incarnation = incarnation

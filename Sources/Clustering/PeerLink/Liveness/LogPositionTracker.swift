@@ -21,9 +21,9 @@ package struct LogPositionTracker: Sendable {
     private static let processLimit = 4
 
     /// For each data directory, the highest durable log frame that each recent process reported, oldest first.
-    private var frames: [StoreID: [ProcessLogPosition]] = [:]
+    private var frames: [DirectoryID: [ProcessLogPosition]] = [:]
     /// For each data directory, the last process whose reported log position went backwards.
-    private var rolledBackProcesses: [StoreID: Incarnation] = [:]
+    private var rolledBackProcesses: [DirectoryID: Incarnation] = [:]
 
     package init() {}
 
@@ -41,7 +41,7 @@ package struct LogPositionTracker: Sendable {
     }
 
     /// Returns the highest durable log frame that each recent process on a data directory reported, oldest first.
-    package func frames(of directoryID: StoreID) -> [ProcessLogPosition] { frames[directoryID] ?? [] }
+    package func frames(of directoryID: DirectoryID) -> [ProcessLogPosition] { frames[directoryID] ?? [] }
 
     /// Returns whether the process has reported a lower durable log position than in an earlier heartbeat.
     package func isRolledBack(_ process: PeerIdentity) -> Bool {

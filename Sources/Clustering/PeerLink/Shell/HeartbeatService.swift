@@ -42,7 +42,7 @@ package final class HeartbeatService: Sendable {
         /// Authenticated nodes that are unknown or were refused, and whose admission the delegate must decide.
         var unknownPeers: [AuthenticatedPeer] = []
         /// The processes that the delegate has refused, by data directory.
-        var refusals: [StoreID: Refused] = [:]
+        var refusals: [DirectoryID: Refused] = [:]
         var refusal: PeerRefusal?
         /// Whether `notify` has already been called for the pending events.
         var isNotified = false
@@ -237,7 +237,7 @@ package final class HeartbeatService: Sendable {
     package func lastHeartbeat(of node: NodeID) -> Heartbeat? { withShared { $0.liveness.report(of: node) } }
 
     /// Returns the highest durable log frame that each recent process on a data directory reported, oldest first.
-    package func frames(of directoryID: StoreID) -> [ProcessLogPosition] {
+    package func frames(of directoryID: DirectoryID) -> [ProcessLogPosition] {
         withShared { $0.logPositionTracker.frames(of: directoryID) }
     }
 

@@ -222,7 +222,7 @@ package final class PeerLinks {
     package func lastHeartbeat(of node: NodeID) -> Heartbeat? { heartbeats.lastHeartbeat(of: node) }
 
     /// Returns the highest durable log frame that each recent process on a data directory reported, oldest first.
-    package func frames(of directoryID: StoreID) -> [ProcessLogPosition] { heartbeats.frames(of: directoryID) }
+    package func frames(of directoryID: DirectoryID) -> [ProcessLogPosition] { heartbeats.frames(of: directoryID) }
 
     /// Whether a process has reported a lower durable log position than in an earlier heartbeat.
     package func isRolledBack(_ process: PeerIdentity) -> Bool { heartbeats.isRolledBack(process) }

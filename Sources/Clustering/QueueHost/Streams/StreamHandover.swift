@@ -30,7 +30,7 @@ final class StreamHandover {
 
     /// Whether the leaving members may be removed now; starts the verification if needed.
     func canRelease(revision: UInt64, term: Term) -> Bool {
-        guard !stream.service.planted(.releasesUnverified) else { return true }
+        guard !stream.service.planted(.releaseUnverified) else { return true }
         if verification?.revision != revision || verification?.term != term {
             verification = Verification(revision: revision, term: term, offsets: 0..<stream.writer.writtenEnd)
             stream.repair.restartSearch()

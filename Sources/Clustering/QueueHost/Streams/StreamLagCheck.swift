@@ -25,7 +25,7 @@ final class StreamLagCheck {
 
     /// Schedules a check. Call it when a reader begins to wait.
     func start() {
-        guard nextCheck == nil, !stream.service.planted(.keepsReadersWaiting) else { return }
+        guard nextCheck == nil, !stream.service.planted(.readersKeptWaiting) else { return }
         let time = stream.host.now + StreamLagCheck.interval
         nextCheck = (time, stream.writer.availableEnd)
         stream.wake(at: time)

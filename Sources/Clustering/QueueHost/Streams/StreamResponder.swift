@@ -167,7 +167,7 @@ final class StreamResponder {
             guard chunks.isEmpty else { return send(chunks, from: offset, to: query) }
             guard result.failure == nil, let gap = result.inventory?.firstGap(in: offsets), gap.lowerBound == offset
             else { return refuse(query) }
-            if stream.service.planted(.readsPastGaps), read(from: gap.upperBound, byteLimit: byteLimit, for: query) {
+            if stream.service.planted(.readPastGap), read(from: gap.upperBound, byteLimit: byteLimit, for: query) {
                 return
             }
             // Do not report records as missing if the log still has them. For a consumer, that counts only the records

@@ -1,7 +1,7 @@
 package import Primitives
 import QueueClient
 import Replication
-package import StreamLog
+import StreamLog
 import Topology
 
 /// Runs the stream replicas of a shard, and holds what they share: the jobs on their files, and their memory budget.
@@ -25,7 +25,7 @@ package final class StreamService {
     var fetchCount = 0
     var loggedAppendCount = 0
     /// The bug that the simulator has planted. `planted(…)` is always false in a server.
-    package var planted = BugSwitch<StreamBug>()
+    package var planted = BugSwitch()
 
     init(_ queues: QueueService) {
         self.queues = queues

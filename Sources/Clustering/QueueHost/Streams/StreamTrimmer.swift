@@ -79,7 +79,7 @@ final class StreamTrimmer {
             let offset = min(
                 ranges.last { $0.lowerBound < foundOffset }.map { min($0.upperBound, foundOffset) } ?? 0, end)
             guard offset > stream.firstOffset else { return }
-            let first = stream.service.planted(.trimsTooMuch) ? end : offset
+            let first = stream.service.planted(.trimTooMuch) ? end : offset
             queue.propose { $0.stream(.trim(before: first), isLeaderOnly: true) }
         }
     }

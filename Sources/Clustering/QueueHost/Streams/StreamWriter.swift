@@ -268,7 +268,7 @@ final class StreamWriter {
     func persist(then done: @escaping () -> Void) {
         bytesSinceSync = 0
         lastSync = now
-        guard !service.planted(.snapshotsBeforeSync) else { return done() }
+        guard !service.planted(.snapshotBeforeStreamSync) else { return done() }
         pendingPersist = (nextOffset, done)
         write()
     }

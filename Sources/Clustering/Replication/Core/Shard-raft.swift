@@ -127,7 +127,7 @@ extension Shard {
         guard let timed = leadership.timedEntry, replica.raft.commit >= timed.index else { return }
         leadership.commitTime = now - timed.sample.time
         reports.times.commits.note(leadership.commitTime)
-        if !replica.isVolatile && !planted(.ignoresSlowCommits) {
+        if !replica.isVolatile && !planted(.slowCommitsIgnored) {
             proposalWindow.committed(timed.sample, writeTime: barriers.writeTime, now: now)
         }
         leadership.timedEntry = nil

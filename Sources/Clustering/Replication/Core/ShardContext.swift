@@ -38,7 +38,7 @@ package class ShardContext {
     var recordDeferral = RecordDeferral()
     var reports = Reports()
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
-    var planted = BugSwitch<ShardBug>()
+    var planted = BugSwitch()
 
     init(_ number: Int, identity: PeerIdentity, _ configuration: ShardConfiguration, seed: UInt64, now: Instant) {
         (self.number, self.identity, self.configuration, self.now) = (number, identity, configuration, now)
@@ -51,12 +51,14 @@ package class ShardContext {
 
     package var node: NodeID { identity.node }
     package var incarnation: Incarnation { identity.incarnation }
-    package var directoryID: StoreID { identity.directoryID }
+    package var directoryID: DirectoryID { identity.directoryID }
     package var trust: DirectoryTrust { mainState.trust }
     package var epoch: ClusterEpoch { mainState.epoch }
     /// Index of the last metadata entry applied here.
     package var topologyApplied: LogIndex { isMain ? replicas[.topology]?.applied ?? .zero : topology.lastApplied }
     var isMain: Bool { number == 0 }
+    /// A data directory that has lost records also looks rolled back, so two planted bugs skip the checks for that.
+    var trustsRollbacks: Bool { planted(.olderCopyTrusted) || planted(.lostRecordsVote) }
 
     /// Begins an input. No component calls this.
     func advance(to now: Instant) { self.now = now }

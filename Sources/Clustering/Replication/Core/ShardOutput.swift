@@ -94,11 +94,11 @@ package enum ShardEvent: Equatable, Sendable {
     case steppedDown(GroupID, Term)
     case malformedMessage(from: NodeID, String)
     /// A peer uses a data directory that has been replaced.
-    case foreignStore(node: NodeID, directoryID: StoreID)
+    case foreignDirectory(node: NodeID, directoryID: DirectoryID)
     /// A node lost its data directory, and the cluster has registered a replacement.
-    case storeReplaced(node: NodeID, by: StoreID)
+    case directoryReplaced(node: NodeID, by: DirectoryID)
     /// A node restarted on a rolled-back data directory, and lacks data that it had acknowledged.
-    case wentBack(node: NodeID, directoryID: StoreID)
+    case wentBack(node: NodeID, directoryID: DirectoryID)
     /// This node has stopped waiting for confirmation that its data directory is up to date.
     case directoryVerified(by: DirectoryTrust.Evidence)
     /// This node's data directory has turned out to be an older copy.
@@ -109,7 +109,7 @@ package enum ShardEvent: Equatable, Sendable {
     /// A forced recovery has started this epoch, and these nodes took part in it.
     case epochEntered(UInt16, initialMembers: [NodeID])
     /// A connected peer took no part in the forced recovery.
-    case leftOutOfEpoch(node: NodeID, directoryID: StoreID)
+    case leftOutOfEpoch(node: NodeID, directoryID: DirectoryID)
     /// The recovered metadata has no queue for this replica, whose log ended at this index.
     case orphanRemoved(GroupID, LogIndex)
     /// This node has diverged from a peer that has a majority, so it must set its data aside and replicate it again.

@@ -72,6 +72,6 @@ extension ShardContext {
 extension Replica {
     /// The highest index that may be applied: the commit index, unless the simulator has injected a bug.
     var applicableIndex: LogIndex {
-        raft.planted(.appliesUncommitted) && isLeader ? raft.lastIndex : raft.commit
+        raft.planted(.applyBeforeCommit) && isLeader ? raft.lastIndex : raft.commit
     }
 }

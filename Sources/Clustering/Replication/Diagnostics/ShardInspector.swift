@@ -1,6 +1,6 @@
 package import LogStore
 package import Primitives
-package import Raft
+import Raft
 
 /// Lets the simulator and tests inspect a shard's replicas and force rare operations.
 package struct ShardInspector {
@@ -88,7 +88,7 @@ package struct ShardInspector {
     /// Makes the leader remove a member, if the group can safely lose it, and add it again immediately.
     package func dismiss(_ member: NodeID, from group: GroupID) {
         shard.replicas[group].map(shard.idle.wake)
-        guard let replica = shard.replicas[group], replica.isServing || replica.raft.planted(.changesBeforeBarrier),
+        guard let replica = shard.replicas[group], replica.isServing || replica.raft.planted(.changeBeforeBarrier),
             replica.descriptor.member(member) != nil, shard.memberProgress.hasQuorumWithout(member, replica)
         else { return }
         var next = replica.descriptor
@@ -125,13 +125,13 @@ extension Shard {
 #if TEST_HOOKS
     extension Shard {
         /// Injects a deliberate Raft bug into every existing replica, for the simulator.
-        package func plant(_ bug: RaftBug) {
+        package func plantInReplicas(_ bug: PlantedBug) {
             for group in groups { replicas[group]?.plant(bug) }
         }
 
-        package func plant(_ bug: ShardBug) {
+        package func plant(_ bug: PlantedBug) {
             planted.activeBug = bug
-            guard bug == .skipsSurvivorReports else { return }
+            guard bug == .survivorsNotHeard else { return }
             lossRecovery.assumeEmptyLogs()
         }
     }

@@ -4,7 +4,7 @@ package import Primitives
 
 /// What a start finds out about its data directory, apart from the log.
 package struct DirectoryInfo: Sendable {
-    let peerLogPositions: [StoreID: ProcessLogPosition]
+    let peerLogPositions: [DirectoryID: ProcessLogPosition]
     let counts: StoredCounts?
     let origin: CopyDetectionStamp.Origin
     /// What the machine's memory says about the log.

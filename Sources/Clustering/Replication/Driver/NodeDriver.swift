@@ -32,7 +32,7 @@ package final class NodeDriver {
     private var needsFlush = false
     private var timerDeadline = Instant.distantFuture
     /// The peers' log positions as last read from, or submitted to, the disk.
-    private var savedPositions: [StoreID: ProcessLogPosition]
+    private var savedPositions: [DirectoryID: ProcessLogPosition]
     private var nextSave = Instant.zero
     /// Whether the stamp shows a copy or a rollback, which the next start must still see.
     private var keepsStamp: Bool

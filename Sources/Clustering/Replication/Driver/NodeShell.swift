@@ -19,7 +19,7 @@ package protocol NodeShell: AnyObject {
     /// Rewrites the file `stamp` in the background; see `CopyDetectionStamp`. It may fail.
     func renewStamp()
     /// Writes ``PeerLogPositions`` in the background, after the stamp. It may fail.
-    func save(_ peerLogPositions: [StoreID: ProcessLogPosition])
+    func save(_ peerLogPositions: [DirectoryID: ProcessLogPosition])
     /// Writes the counts in the background, and then calls `completion` on the main event loop.
     func save(_ counts: StoredCounts, completion: @escaping (_ isDurable: Bool) -> Void)
     /// Changes the machine's memory of the log at once; see `RememberedLog`.
@@ -50,7 +50,7 @@ package protocol PeerTransport: AnyObject {
     func liveness(of node: NodeID) -> LivenessStatus
     func silence(of node: NodeID) -> Interval
     func lastHeartbeat(of node: NodeID) -> Heartbeat?
-    func frames(of directoryID: StoreID) -> [ProcessLogPosition]
+    func frames(of directoryID: DirectoryID) -> [ProcessLogPosition]
     func isRolledBack(_ process: PeerIdentity) -> Bool
     func isListening(_ node: NodeID) -> Bool
 }

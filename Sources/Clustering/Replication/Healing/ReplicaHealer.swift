@@ -62,7 +62,7 @@ package final class ReplicaHealer {
         let healedNodes = absences.nodes(awayFor: delay, now: shard.now).filter {
             shard.topology.replicaCount(on: $0) == 0
         }
-        let total = shard.planted(.healsDuringPartition) ? .max : shard.clusterMembers.count
+        let total = shard.planted(.healedDuringPartition) ? .max : shard.clusterMembers.count
         let away = absences.observe(away: absentNodes, of: total, ignoring: healedNodes, now: shard.now)
         guard shard.replicas[.topology]?.isServing ?? false else {
             (pass, moves, lastEvent) = (nil, [:], nil)
@@ -164,9 +164,9 @@ package final class ReplicaHealer {
 
     /// Returns the wrong member list that a planted bug chooses; nil if none is active.
     private func plantedMembers(of queue: QueueRecord, lost: [NodeID], live: [NodeID]) -> [NodeID]? {
-        guard shard.planted(.healsByShrinking) || shard.planted(.healsWithoutZones) else { return nil }
+        guard shard.planted(.healedByShrinking) || shard.planted(.healingIgnoresZones) else { return nil }
         let keptMembers = queue.members.filter { !lost.contains($0) }
-        let addedCount = shard.planted(.healsByShrinking) ? 0 : queue.members.count - keptMembers.count
+        let addedCount = shard.planted(.healedByShrinking) ? 0 : queue.members.count - keptMembers.count
         return keptMembers.isEmpty
             ? nil : (keptMembers + live.filter { !keptMembers.contains($0) }.prefix(addedCount)).sorted()
     }

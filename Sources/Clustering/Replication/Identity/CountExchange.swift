@@ -52,7 +52,7 @@ package final class CountExchange {
 
     /// Each start counts in a range of its own, which follows from the clock. Otherwise a restored directory would
     /// repeat a count that an absent peer has stored, and gain it as a witness.
-    private var firstCount: UInt64 { shard.planted(.repeatsCounts) ? 0 : UInt64(shard.incarnation.rawValue) << 20 }
+    private var firstCount: UInt64 { shard.planted(.countRepeated) ? 0 : UInt64(shard.incarnation.rawValue) << 20 }
 
     /// Counts on disk or from a peer show the feature level before the metadata has been replayed.
     private var isEnabled: Bool { counts?.own ?? 0 > 0 || !received.isEmpty || shard.topology.isEnabled(.witnesses) }
@@ -64,7 +64,7 @@ package final class CountExchange {
         received.filter { _, report in
             let isRecent = found?.recent.contains(report.stored) ?? false
             return report.flags.contains(.mayWitness)
-                && (isRecent || shard.planted(.trustsOldCounts) && report.stored > 0)
+                && (isRecent || shard.planted(.oldCountTrusted) && report.stored > 0)
         }.keys.sorted()
     }
 
@@ -133,7 +133,7 @@ package final class CountExchange {
         let due = nextMajorityCheck[peer] ?? shard.now + Self.interval
         nextMajorityCheck[peer] = due > shard.now ? due : shard.now + Self.interval
         guard due <= shard.now else { return sent[peer]?.majority ?? [] }
-        guard shard.rollbacks.canReplace(peer) || shard.planted(.sparesNeededNodes) else { return [] }
+        guard shard.rollbacks.canReplace(peer) || shard.planted(.neededNodeSpared) else { return [] }
         return shard.peerNodes.filter { $0 != peer && shard.reaches($0) && shard.peers.hasAdmitted($0) }
     }
 
@@ -224,7 +224,7 @@ package final class CountExchange {
     /// could be restored from a snapshot that is taken in the next seconds, as maintenance invites.
     func stop() -> StoredCounts? {
         hasStopped = true
-        if isMajority(withThisNode: false, { !$0.flags.contains(.isStopping) }), !shard.planted(.witnessesAfterStop) {
+        if isMajority(withThisNode: false, { !$0.flags.contains(.isStopping) }), !shard.planted(.stoppedNodeWitnesses) {
             for peer in received.keys { counts?.peers[peer] = nil }
         }
         return counts?.own ?? 0 > 0 && counts?.peers != saved?.peers ? nextSave() : nil

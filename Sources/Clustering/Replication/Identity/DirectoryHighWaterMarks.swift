@@ -15,16 +15,16 @@ package struct DirectoryHighWaterMarks {
         var earlierFrame: UInt64 = 0
     }
 
-    private var marks: [StoreID: DurableMark] = [:]
+    private var marks: [DirectoryID: DurableMark] = [:]
     /// For each data directory that has lost acknowledged writes, the run of its node in which that was last noticed.
-    private var rolledBack: [StoreID: Incarnation] = [:]
+    private var rolledBack: [DirectoryID: Incarnation] = [:]
 
     /// Whether peers' log positions were loaded at startup. They are saved only if rollback detection is enabled.
     package private(set) var isRestored = false
 
     package init() {}
 
-    package mutating func restore(_ saved: [StoreID: ProcessLogPosition]) {
+    package mutating func restore(_ saved: [DirectoryID: ProcessLogPosition]) {
         isRestored = !saved.isEmpty
         for (directoryID, last) in saved {
             marks[directoryID] = DurableMark(incarnation: last.incarnation, frame: last.frame)
@@ -32,7 +32,7 @@ package struct DirectoryHighWaterMarks {
     }
 
     /// The peers' log positions to save for this node's next start.
-    package var known: [StoreID: ProcessLogPosition] {
+    package var known: [DirectoryID: ProcessLogPosition] {
         marks.mapValues { ProcessLogPosition(incarnation: $0.incarnation, frame: max($0.frame, $0.earlierFrame)) }
     }
 
@@ -68,7 +68,7 @@ package struct DirectoryHighWaterMarks {
     }
 
     /// Returns how far a peer's log was synced, and which run of the peer reported that; nil if there was no report.
-    package func highWaterMark(of directoryID: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
+    package func highWaterMark(of directoryID: DirectoryID) -> (incarnation: Incarnation, frame: UInt64)? {
         marks[directoryID].map { ($0.incarnation, $0.frame) }
     }
 

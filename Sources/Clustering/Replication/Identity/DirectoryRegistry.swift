@@ -30,18 +30,18 @@ package final class DirectoryRegistry {
     }
 
     /// Whether a node's data directory is permanently excluded from the metadata group and all local groups.
-    package func isRetired(_ directoryID: StoreID, of node: NodeID) -> Bool {
+    package func isRetired(_ directoryID: DirectoryID, of node: NodeID) -> Bool {
         shard.lossRecovery.isLost(directoryID, of: node)
             || shard.topology.isRetired(directoryID, of: node) && !isMetadataVoter(directoryID)
     }
 
     /// Whether a node's data directory was replaced or declared lost. A replaced one may still be allowed to rejoin.
-    func isReplaced(_ directoryID: StoreID, of node: NodeID) -> Bool {
+    func isReplaced(_ directoryID: DirectoryID, of node: NodeID) -> Bool {
         shard.topology.isReplaced(directoryID, of: node) || shard.lossRecovery.isLost(directoryID, of: node)
     }
 
     /// Whether a data directory is a voter in the metadata group's last committed configuration or in a later one.
-    private func isMetadataVoter(_ directoryID: StoreID) -> Bool {
+    private func isMetadataVoter(_ directoryID: DirectoryID) -> Bool {
         guard let metadata = shard.replicas[.topology] else { return false }
         let known = metadata.configurations
         let committedPosition = known.lastIndex { $0.index <= metadata.raft.commit } ?? 0
@@ -51,7 +51,7 @@ package final class DirectoryRegistry {
     }
 
     /// Returns the data directory that a node runs on; nil if unknown, or permanently excluded from the cluster.
-    private func currentDirectory(of peer: NodeID) -> StoreID? {
+    private func currentDirectory(of peer: NodeID) -> DirectoryID? {
         guard peer != shard.node else { return isRetired(shard.directoryID, of: shard.node) ? nil : shard.directoryID }
         return shard.peers[peer]?.currentDirectory(at: shard.now)
     }
@@ -63,7 +63,7 @@ package final class DirectoryRegistry {
         }
         let isRetiredDirectory = isRetired(directoryID, of: peer)
         if isRetiredDirectory && !state.standing.isRetiredDirectory {
-            shard.output.events.append(.foreignStore(node: peer, directoryID: directoryID))
+            shard.output.events.append(.foreignDirectory(node: peer, directoryID: directoryID))
         }
         shard.peers.record(isRetiredDirectory ? .directoryRetired : .directoryAllowed, about: peer)
     }
@@ -78,7 +78,7 @@ package final class DirectoryRegistry {
             shard.topology.owner(of: directoryID) ?? peer == peer,
             !shard.initialMembers.contains(where: { $0.directoryID == directoryID && $0.node != peer })
         else { return }
-        shard.metadataProposer.propose(.replaceStore(peer, known, by: directoryID))
+        shard.metadataProposer.propose(.replaceDirectory(peer, known, by: directoryID))
     }
 
     /// Checks the data directories of all nodes, and reports those that are permanently lost.
@@ -88,10 +88,10 @@ package final class DirectoryRegistry {
     }
 
     /// Handles the cluster metadata's decision that a node now runs on a different data directory.
-    func directoryReplaced(of peer: NodeID, by directoryID: StoreID) {
+    func directoryReplaced(of peer: NodeID, by directoryID: DirectoryID) {
         // Do not log replacements of data directories that are only being replayed at startup.
         if shard.isMain && !(shard.replicas[.topology]?.isCatchingUp ?? false) {
-            shard.output.events.append(.storeReplaced(node: peer, by: directoryID))
+            shard.output.events.append(.directoryReplaced(node: peer, by: directoryID))
         }
         checkRetired(peer)
         shard.idle.broadcast(.directoryReplaced)
@@ -108,20 +108,20 @@ package final class DirectoryRegistry {
     // MARK: Directories that may return
 
     /// If a peer connects with a disk that was already replaced, schedules a check of whether that disk may rejoin.
-    func peerLinkUp(_ peer: NodeID, on directoryID: StoreID) {
+    func peerLinkUp(_ peer: NodeID, on directoryID: DirectoryID) {
         if isReplaced(directoryID, of: peer) { nextReview = min(nextReview, shard.now + Self.reviewInterval) }
     }
 
     /// After the cluster metadata is loaded, schedules a check of which queues still need the nodes' former disks.
     func metadataRestored() {
-        if !shard.topology.returningStores.isEmpty { nextReview = min(nextReview, shard.now) }
+        if !shard.topology.returningDirectories.isEmpty { nextReview = min(nextReview, shard.now) }
     }
 
     /// Periodically records in the cluster metadata which queues no longer need a node's former disk. Also notices when
     /// a connected peer runs on a disk that is now permanently excluded from the cluster.
     func runTimers() {
         guard nextReview <= shard.now else { return }
-        let returningDirectories = shard.topology.returningStores
+        let returningDirectories = shard.topology.returningDirectories
         for peer in shard.peerNodes {
             checkRetired(peer)
             checkDirectory(of: peer)
@@ -135,7 +135,7 @@ package final class DirectoryRegistry {
             let releasedQueues = queues.filter { hasReleasedDirectory(directoryID, GroupID($0)) }.sorted()
             for start in stride(from: 0, to: releasedQueues.count, by: Self.batchLimit) {
                 let batch = Array(releasedQueues[start..<min(start + Self.batchLimit, releasedQueues.count)])
-                shard.metadataProposer.propose(.storeLeft(directoryID, queues: batch))
+                shard.metadataProposer.propose(.directoryLeft(directoryID, queues: batch))
             }
         }
         if let metadata = shard.replicas[.topology] { shard.membership.reconcileIfNeeded(metadata) }
@@ -155,7 +155,7 @@ package final class DirectoryRegistry {
 
     /// Whether a Raft group has removed the replica on a node's former disk, and any replica on the new disk is a
     /// voter. False unless this node leads the group.
-    private func hasReleasedDirectory(_ directoryID: StoreID, _ group: GroupID) -> Bool {
+    private func hasReleasedDirectory(_ directoryID: DirectoryID, _ group: GroupID) -> Bool {
         guard let replica = shard.replicas[group], replica.isServing, !replica.isReconciling,
             replica.raft.configurationIndex <= replica.raft.commit
         else { return false }

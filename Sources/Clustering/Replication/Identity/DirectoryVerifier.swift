@@ -42,8 +42,8 @@ package final class DirectoryVerifier {
 
     /// Decides which peers this node must hear from before it replicates.
     func start(_ directory: DirectoryInfo) {
-        let isUnchecked = shard.planted(.trustsAnyMemory) && directory.memory == .rolledBack
-        let memory = isUnchecked || shard.planted(.trustsRollbacks) ? .current : directory.memory
+        let isUnchecked = shard.planted(.staleMemoryTrusted) && directory.memory == .rolledBack
+        let memory = isUnchecked || shard.trustsRollbacks ? .current : directory.memory
         let isOutdated = memory == .rolledBack || directory.origin == .rolledBack
         (isCopy, startedAt) = (isOutdated || directory.origin == .copy, shard.now)
         guard !isCopy else { return begin(isOutdated ? .foundOutdated : .mayBeCopy) }
@@ -82,7 +82,7 @@ package final class DirectoryVerifier {
         defer { review() }
         guard isPending else { return }
         if mayLackWrites { copiedOrNewNodes.insert(peer) }
-        if shard.peers.hasAdmitted(peer), !logEnds.contains(peer), !shard.planted(.trustsRollbacks) {
+        if shard.peers.hasAdmitted(peer), !logEnds.contains(peer), !shard.trustsRollbacks {
             awaitedReporters.insert(peer)
             shard.lossRecovery.askForLogEnds()
         } else {
@@ -158,7 +158,7 @@ package final class DirectoryVerifier {
     private var hasWitness: Bool {
         let witnesses = shard.counts.witnesses.filter(hasHeard)
         let agreeing = voters.count { $0 == shard.node || witnesses.contains($0) }
-        return !witnesses.isEmpty && (agreeing >= majority(of: voters.count) || shard.planted(.trustsMinorities))
+        return !witnesses.isEmpty && (agreeing >= majority(of: voters.count) || shard.planted(.minorityWitnesses))
     }
 
     /// Whether this node has heard a set of peers in which each of its groups has a working majority without it. They

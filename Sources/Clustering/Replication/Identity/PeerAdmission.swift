@@ -12,7 +12,7 @@ package final class PeerAdmission {
         case restart(above: Incarnation)
         case exit(reason: String)
         /// Close the peer link, so that the peer is checked again when it reconnects.
-        case resetLink(NodeID, StoreID)
+        case resetLink(NodeID, DirectoryID)
         case logError(String)
     }
 
@@ -51,7 +51,7 @@ package final class PeerAdmission {
                 .retired,
                 "node \(node) runs an older release than the rest of the cluster: start it with the newer release")
         }
-        guard !shard.planted(.trustsRollbacks) else { return nil }
+        guard !shard.trustsRollbacks else { return nil }
         shard.startHistories.recordPosition(heard, of: peer)
         if positionAtStartup == nil { shard.rollbacks.accepted(peer) }
         if isRolledBack { shard.rollbacks.noteRollback(peer) }
@@ -69,8 +69,8 @@ package final class PeerAdmission {
     }
 
     /// Returns why a retired data directory is refused; nil if the directory may connect.
-    private func retirementReason(of directoryID: StoreID, _ node: NodeID) -> String? {
-        let isRetiredEarly = shard.planted(.retiresAtOnce) && shard.topology.isReplaced(directoryID, of: node)
+    private func retirementReason(of directoryID: DirectoryID, _ node: NodeID) -> String? {
+        let isRetiredEarly = shard.planted(.awayDiskRetired) && shard.topology.isReplaced(directoryID, of: node)
         guard isRetiredEarly || shard.directories.isRetired(directoryID, of: node) else { return nil }
         guard let current = shard.topology.directoryID(of: node) else {
             // A removed node may connect as long as it is still a member of the metadata group.
@@ -131,7 +131,7 @@ package final class PeerAdmission {
     /// Returns the action that an event of any shard requires; nil if it requires none.
     package static func action(for event: ShardEvent) -> Action? {
         switch event {
-        case .foreignStore(let node, let directoryID), .wentBack(let node, let directoryID),
+        case .foreignDirectory(let node, let directoryID), .wentBack(let node, let directoryID),
             .leftOutOfEpoch(let node, let directoryID):
             .resetLink(node, directoryID)
         case .staleIncarnation(let known): .restart(above: known)

@@ -6,7 +6,7 @@ import Topology
 struct ReportedLogEnds {
     private static let repairTime = Interval.seconds(2)
 
-    private var reports: [NodeID: (directoryID: StoreID?, epoch: EpochRange, ends: [GroupID: LogEnd])] = [:]
+    private var reports: [NodeID: (directoryID: DirectoryID?, epoch: EpochRange, ends: [GroupID: LogEnd])] = [:]
 
     /// When a peer began to ask for an entry that this node lacks, and when it last did.
     private var repairRequests: [NodeID: [GroupID: (index: LogIndex, first: Instant, last: Instant)]] = [:]

@@ -37,14 +37,14 @@ package final class RollbackDetector {
     package func heard(_ identity: PeerIdentity, frame: UInt64) { highWaterMarks.heard(identity, frame: frame) }
 
     /// Returns how far the log in a peer's data directory was synced, and which run of the peer reported that.
-    func highWaterMark(of directoryID: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
+    func highWaterMark(of directoryID: DirectoryID) -> (incarnation: Incarnation, frame: UInt64)? {
         highWaterMarks.highWaterMark(of: directoryID)
     }
 
     /// The peers' durable log positions, to be saved across a restart. Empty until rollback detection is enabled.
-    package var peerLogPositions: [StoreID: ProcessLogPosition] { isEnabled ? highWaterMarks.known : [:] }
+    package var peerLogPositions: [DirectoryID: ProcessLogPosition] { isEnabled ? highWaterMarks.known : [:] }
 
-    package func restore(_ saved: [StoreID: ProcessLogPosition]) { highWaterMarks.restore(saved) }
+    package func restore(_ saved: [DirectoryID: ProcessLogPosition]) { highWaterMarks.restore(saved) }
 
     /// Forgets how far a peer's log once reached, because an operator has recovered the peer's data directory.
     package func accepted(_ identity: PeerIdentity) {

@@ -41,11 +41,11 @@ package struct StartHistories: Hashable, Sendable {
     package static let directoryLimit = 96
 
     /// The recent node starts on each data directory, ordered by start counter. No list is empty.
-    private var starts: [StoreID: [NodeStart]] = [:]
+    private var starts: [DirectoryID: [NodeStart]] = [:]
 
     package init() {}
 
-    package subscript(directoryID: StoreID) -> [NodeStart] { starts[directoryID] ?? [] }
+    package subscript(directoryID: DirectoryID) -> [NodeStart] { starts[directoryID] ?? [] }
 
     package var directoryCount: Int { starts.count }
 
@@ -59,7 +59,7 @@ package struct StartHistories: Hashable, Sendable {
     package var startsWithEntries: StartHistories { filter { _, start in start.hasLaterEntries } }
 
     /// Returns a copy in which each data directory's list of node starts begins at the given start counter.
-    package func dropping(before first: [StoreID: Incarnation]) -> StartHistories {
+    package func dropping(before first: [DirectoryID: Incarnation]) -> StartHistories {
         guard !first.isEmpty else { return self }
         return filter { directoryID, start in first[directoryID].map { start.incarnation >= $0 } ?? true }
     }
@@ -69,10 +69,10 @@ package struct StartHistories: Hashable, Sendable {
     }
 
     /// Drops the directories with the lowest start counters. Directories that are `inUse` are dropped last.
-    package func limited(to limit: Int, keeping inUse: @autoclosure () -> Set<StoreID>) -> StartHistories {
+    package func limited(to limit: Int, keeping inUse: @autoclosure () -> Set<DirectoryID>) -> StartHistories {
         guard starts.count > limit else { return self }
         let kept = inUse()
-        let ranks: [(Int, Incarnation, StoreID)] = starts.map { directoryID, directoryStarts in
+        let ranks: [(Int, Incarnation, DirectoryID)] = starts.map { directoryID, directoryStarts in
             (kept.contains(directoryID) ? 1 : 0, directoryStarts[directoryStarts.count - 1].incarnation, directoryID)
         }
         var result = self
@@ -86,7 +86,7 @@ package struct StartHistories: Hashable, Sendable {
     ///   - required: the directories to include in any case.
     ///   - heard: the running processes whose log positions the peer learns from their own heartbeats.
     package func changes(
-        since shared: StartHistories, including required: [StoreID], heard: [StoreID: Incarnation]
+        since shared: StartHistories, including required: [DirectoryID], heard: [DirectoryID: Incarnation]
     ) -> StartHistories {
         selecting { directoryID, directoryStarts in
             guard !required.contains(directoryID), var last = shared[directoryID].last,
@@ -99,13 +99,13 @@ package struct StartHistories: Hashable, Sendable {
 
     mutating func overwrite(with other: StartHistories) { starts.merge(other.starts) { $1 } }
 
-    func selecting(_ isKept: (StoreID, [NodeStart]) -> Bool) -> StartHistories {
+    func selecting(_ isKept: (DirectoryID, [NodeStart]) -> Bool) -> StartHistories {
         var result = StartHistories()
         result.starts = starts.filter { isKept($0.key, $0.value) }
         return result
     }
 
-    private func filter(_ isKept: (StoreID, NodeStart) -> Bool) -> StartHistories {
+    private func filter(_ isKept: (DirectoryID, NodeStart) -> Bool) -> StartHistories {
         var result = StartHistories()
         for (directoryID, directoryStarts) in starts {
             let kept = directoryStarts.filter { isKept(directoryID, $0) }
@@ -114,12 +114,12 @@ package struct StartHistories: Hashable, Sendable {
         return result
     }
 
-    package mutating func add(_ start: NodeStart, on directoryID: StoreID) {
+    package mutating func add(_ start: NodeStart, on directoryID: DirectoryID) {
         let earlier = self[directoryID].filter { $0.incarnation < start.incarnation }
         starts[directoryID] = Array((earlier + [start]).suffix(StartHistories.startLimit))
     }
 
-    mutating func setStaleCount(_ isStale: Bool, on directoryID: StoreID) {
+    mutating func setStaleCount(_ isStale: Bool, on directoryID: DirectoryID) {
         if let last = starts[directoryID]?.indices.last { starts[directoryID]?[last].hasStaleCount = isStale }
     }
 
@@ -138,7 +138,7 @@ package struct StartHistories: Hashable, Sendable {
         raise(frame: frame, of: process.incarnation, on: process.directoryID)
     }
 
-    mutating func raise(frame: UInt64, of incarnation: Incarnation, on directoryID: StoreID) -> Bool {
+    mutating func raise(frame: UInt64, of incarnation: Incarnation, on directoryID: DirectoryID) -> Bool {
         guard let position = starts[directoryID]?.lastIndex(where: { $0.incarnation == incarnation }),
             frame > self[directoryID][position].frame
         else { return false }
@@ -173,7 +173,7 @@ package struct StartHistories: Hashable, Sendable {
     package func encode(into writer: inout ByteWriter) {
         writer.writeVarint(UInt64(starts.count))
         for directoryID in starts.keys.sorted() {
-            writer.write(store: directoryID)
+            writer.write(directoryID: directoryID)
             writer.writeVarint(UInt64(self[directoryID].count))
             for start in self[directoryID] {
                 writer.write(start.incarnation.rawValue)
@@ -191,7 +191,7 @@ package struct StartHistories: Hashable, Sendable {
         // Allow one data directory more than the limit, because a node adds its own to a list that may be full.
         guard count <= StartHistories.directoryLimit + 1 else { throw .invalid("directory count") }
         for _ in 0..<count {
-            let directoryID = try reader.readStore()
+            let directoryID = try reader.readDirectoryID()
             let length = try reader.readVarint()
             guard (1...UInt64(StartHistories.startLimit)).contains(length), starts[directoryID] == nil else {
                 throw .invalid("start count")

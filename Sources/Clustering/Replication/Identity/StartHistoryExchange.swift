@@ -154,7 +154,7 @@ package final class StartHistoryExchange {
     }
 
     /// Updates how far each peer has synced its log, from positions that this node saved separately before restarting.
-    func restorePeerPositions(_ saved: [StoreID: ProcessLogPosition]) {
+    func restorePeerPositions(_ saved: [DirectoryID: ProcessLogPosition]) {
         // The file may be older than the last forced recovery.
         let recoveryStarts = shard.epoch.recoveredStarts
         let frames = saved.filter { $0.value.incarnation >= recoveryStarts[$0.key] ?? $0.value.incarnation }
@@ -173,7 +173,7 @@ package final class StartHistoryExchange {
         startHistories.limited(to: StartHistories.directoryLimit, keeping: directoriesInUse)
     }
 
-    private var directoriesInUse: Set<StoreID> {
+    private var directoriesInUse: Set<DirectoryID> {
         let recorded = shard.peerNodes.compactMap { shard.registeredDirectory(of: $0) }
         let connected = shard.peerNodes.compactMap { shard.peers[$0]?.directoryID }
         return Set(recorded + connected + [shard.directoryID])
@@ -240,7 +240,7 @@ package final class StartHistoryExchange {
     /// Sends a newly connected peer the list of past node starts, to detect rolled-back disks.
     func peerLinkUp(_ peer: NodeID) {
         shard.counts.peerLinkChanged(peer)
-        let isSkipped = shard.planted(.mergesHistories) || shard.planted(.trustsRollbacks)
+        let isSkipped = shard.planted(.historiesMerged) || shard.trustsRollbacks
         guard !isSkipped else {
             return shard.verifier.confirm(by: peer)
         }
@@ -286,7 +286,7 @@ package final class StartHistoryExchange {
             sharedHistories[peer] = nil
             return known
         }
-        var heard: [StoreID: Incarnation] = [:]
+        var heard: [DirectoryID: Incarnation] = [:]
         for node in shard.connectivity.nodesAlsoReached(by: peer) {
             if let other = shard.peers.process(on: node) { heard[other.directoryID] = other.incarnation }
         }
@@ -311,7 +311,7 @@ package final class StartHistoryExchange {
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)
         }
         reportedFrames[peer] = ownFrame
-        shard.peers.send(.storeHistories, group: .topology, to: peer, sizeHint: 1_024) {
+        shard.peers.send(.startHistories, group: .topology, to: peer, sizeHint: 1_024) {
             message.encode(into: &$0)
         }
     }

@@ -9,7 +9,7 @@ package import Primitives
 /// each peer its u16 node, directory ID and u64 count.
 package struct StoredCounts: Hashable, Sendable {
     package struct Peer: Hashable, Sendable {
-        package let directoryID: StoreID
+        package let directoryID: DirectoryID
         package let count: UInt64
     }
 
@@ -20,7 +20,7 @@ package struct StoredCounts: Hashable, Sendable {
     private static let slotSize = 4_096
     private static let version: UInt8 = 1
 
-    let directoryID: StoreID
+    let directoryID: DirectoryID
     package var sequence: UInt64 = 0
     /// The last counts, in ascending order. Empty if the node has not counted yet, or if the file is damaged.
     package private(set) var recent: [UInt64] = []
@@ -28,7 +28,7 @@ package struct StoredCounts: Hashable, Sendable {
     package private(set) var mayBeBehind = false
     package internal(set) var peers: [NodeID: Peer] = [:]
 
-    package init(directoryID: StoreID) { self.directoryID = directoryID }
+    package init(directoryID: DirectoryID) { self.directoryID = directoryID }
 
     package var own: UInt64 { recent.last ?? 0 }
 
@@ -38,7 +38,7 @@ package struct StoredCounts: Hashable, Sendable {
     }
 
     /// Reads the file. Returns nil if the directory has never saved counts.
-    package init?(on disk: some Disk, of directoryID: StoreID) {
+    package init?(on disk: some Disk, of directoryID: DirectoryID) {
         var content = Bytes()
         do throws(DiskFailure) {
             let file = try disk.open(Self.fileName)
@@ -65,12 +65,12 @@ package struct StoredCounts: Hashable, Sendable {
             guard try reader.read(UInt32.self) == CRC32C.checksum(slot[4..<slot.count]),
                 try reader.read(UInt8.self) == Self.version
             else { throw .invalid("counts") }
-            var counts = StoredCounts(directoryID: try reader.readStore())
+            var counts = StoredCounts(directoryID: try reader.readDirectoryID())
             counts.sequence = try reader.read()
             for _ in 0..<(try reader.read(UInt8.self)) { counts.recent.append(try reader.read()) }
             for _ in 0..<(try reader.read(UInt8.self)) {
                 let node = NodeID(try reader.read())
-                counts.peers[node] = Peer(directoryID: try reader.readStore(), count: try reader.read())
+                counts.peers[node] = Peer(directoryID: try reader.readDirectoryID(), count: try reader.read())
             }
             return counts
         }
@@ -80,14 +80,14 @@ package struct StoredCounts: Hashable, Sendable {
         var writer = ByteWriter(capacity: Self.slotSize)
         writer.write(UInt32(0))
         writer.write(Self.version)
-        writer.write(store: directoryID)
+        writer.write(directoryID: directoryID)
         writer.write(sequence)
         writer.write(UInt8(recent.count))
         for count in recent { writer.write(count) }
         writer.write(UInt8(peers.count))
         for (node, peer) in peers.sorted(by: { $0.key < $1.key }) {
             writer.write(node.rawValue)
-            writer.write(store: peer.directoryID)
+            writer.write(directoryID: peer.directoryID)
             writer.write(peer.count)
         }
         writer.write(Bytes([UInt8](repeating: 0, count: Self.slotSize - writer.count)))

@@ -97,7 +97,7 @@ package final class IdleReplicas {
         invariant(!groupsInUse.contains(replica.group), "missed events are replayed only to an idle replica")
         replica.workFlags.isIdle = false
         groupsInUse.insert(replica.group)
-        guard !shard.planted(.skipsMissedEvents) else { return }
+        guard !shard.planted(.missedEventsSkipped) else { return }
         for logged in eventLog where logged.number > replica.workFlags.lastEvent {
             shard.deliver(logged.event, to: replica)
         }

@@ -72,7 +72,7 @@ package final class CampaignScheduler {
         }
         // A former leader with an unreadable entry waits: its longer log would win every election and stall again.
         if !replica.damaged.isEmpty, !replica.isSoleVoter, replica.election.lastLeader?.node == shard.node,
-            !shard.planted(.campaignsWhileDamaged)
+            !shard.planted(.damagedLeaderCampaigns)
         {
             return schedule(replica, campaignAfter: Self.yieldDelay)
         }

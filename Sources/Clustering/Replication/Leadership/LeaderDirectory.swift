@@ -35,7 +35,7 @@ package final class LeaderDirectory {
 
     /// Tells the nodes without a replica that this node has stepped down.
     func withdraw(_ replica: Replica) {
-        guard !replica.isVolatile, replica.machine?.servesOtherNodes == true, !shard.planted(.keepsAnnouncements) else {
+        guard !replica.isVolatile, replica.machine?.servesOtherNodes == true, !shard.planted(.announcementKept) else {
             return
         }
         for peer in shard.peerNodes where replica.descriptor.member(peer) == nil && shard.isLinked(peer) {

@@ -46,12 +46,12 @@ package struct Formation: Sendable {
     }
 
     private let node: NodeID
-    private let directoryID: StoreID
+    private let directoryID: DirectoryID
     private let configured: [NodeID]
-    private var reports: [NodeID: (directoryID: StoreID, report: DirectoryReport)] = [:]
+    private var reports: [NodeID: (directoryID: DirectoryID, report: DirectoryReport)] = [:]
 
     /// - Parameter configured: all nodes of the configuration, this one included.
-    package init(node: NodeID, directoryID: StoreID, configured: [NodeID]) {
+    package init(node: NodeID, directoryID: DirectoryID, configured: [NodeID]) {
         self.node = node
         self.directoryID = directoryID
         self.configured = configured.sorted()
@@ -100,7 +100,7 @@ package struct Formation: Sendable {
     package mutating func forget(_ peer: NodeID) { reports[peer] = nil }
 
     /// Records a peer's report, replacing any earlier one, and returns the resulting decision.
-    package mutating func reported(by peer: NodeID, directoryID: StoreID, report: DirectoryReport) -> Decision {
+    package mutating func reported(by peer: NodeID, directoryID: DirectoryID, report: DirectoryReport) -> Decision {
         reports[peer] = (directoryID, report)
         return decision
     }

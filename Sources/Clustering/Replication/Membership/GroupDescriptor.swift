@@ -16,12 +16,12 @@ package struct GroupDescriptor: Hashable, Sendable {
     /// A node together with one data directory. The same node with another directory is a different member.
     package struct Member: Hashable, Sendable {
         package var node: NodeID
-        package var directoryID: StoreID
+        package var directoryID: DirectoryID
         /// The membership revision that added this replica; see `QueueReplica.since`.
         package var since: UInt64
         package var role: Role
 
-        package init(node: NodeID, directoryID: StoreID, since: UInt64 = 0, role: Role = .voter) {
+        package init(node: NodeID, directoryID: DirectoryID, since: UInt64 = 0, role: Role = .voter) {
             self.node = node
             self.directoryID = directoryID
             self.since = since
@@ -115,7 +115,7 @@ extension GroupDescriptor {
         writer.write(UInt8(members.count))
         for member in members {
             writer.write(member.node.rawValue)
-            writer.write(store: member.directoryID)
+            writer.write(directoryID: member.directoryID)
             if hasRoles { writer.write(member.role.rawValue) }
             if hasRevision { writer.write(member.since) }
         }
@@ -149,7 +149,7 @@ extension GroupDescriptor {
         var members: [Member] = []
         for _ in 0..<count {
             let node = NodeID(try reader.read(UInt16.self))
-            let directoryID = try reader.readStore()
+            let directoryID = try reader.readDirectoryID()
             let role = try version == Version.withRoles || hasRevision ? Role(rawValue: reader.read()) : Role.voter
             guard let role, !members.contains(where: { $0.node == node }) else { throw .invalid("member") }
             let since = try hasRevision ? reader.read(UInt64.self) : 0

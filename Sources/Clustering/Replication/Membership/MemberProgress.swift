@@ -98,7 +98,7 @@ struct MemberProgress {
     func hasCaughtUp(_ peer: NodeID, _ replica: Replica) -> Bool {
         guard let progress = replica.raft.progress(of: peer) else { return false }
         let commitMatch = shard.isMember(peer, of: replica) ? progress.commitMatch : progress.match
-        if replica.raft.planted(.promotesAtOnce) { return true }
+        if replica.raft.planted(.earlyPromotion) { return true }
         let commit = replica.raft.commit
         var catchUp =
             replica.followers.membership.catchUps[peer]

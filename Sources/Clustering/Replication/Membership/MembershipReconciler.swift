@@ -163,10 +163,10 @@ final class MembershipReconciler {
             return shard.balancer.returnLeadership(of: replica)
         }
         sendFirstAppends(replica)
-        if shard.planted(.settlesAtOnce), replica.descriptor.members.count < target.members.count {
+        if shard.planted(.emptyReplicaCounted), replica.descriptor.members.count < target.members.count {
             reportSettled(replica, target)
         }
-        guard replica.raft.configurationIndex <= replica.raft.commit || replica.raft.planted(.changesTwice) else {
+        guard replica.raft.configurationIndex <= replica.raft.commit || replica.raft.planted(.twoChangesAtOnce) else {
             return
         }
         if let next = planner(for: replica, target).next() {

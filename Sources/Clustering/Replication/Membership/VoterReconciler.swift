@@ -87,12 +87,12 @@ final class VoterReconciler {
         var zones: [NodeID: String] = [:]
         var health: [NodeID: VoterPlanner.Health] = [:]
         for (node, observed) in observations {
-            if !shard.planted(.choosesVotersWithoutZones) { zones[node] = shard.topology.zone(of: node) }
+            if !shard.planted(.votersIgnoreZones) { zones[node] = shard.topology.zone(of: node) }
             let hasDelayPassed = shard.now - observed.since >= shard.configuration.voterReplacementDelay
             if observed.isLive {
                 health[node] = hasDelayPassed ? .steady : .fresh
             } else {
-                health[node] = hasDelayPassed && !shard.planted(.keepsAbsentVoters) ? .absent : .interrupted
+                health[node] = hasDelayPassed && !shard.planted(.absentVoterKept) ? .absent : .interrupted
             }
         }
         return VoterPlanner(

@@ -89,8 +89,9 @@ struct MetadataEffects {
             shard.leaders.groupDeleted(record.group)
             shard.workers.groupDeleted(record.group)
             shard.removeReplica(record.group, at: index)
-        case .storeReplaced(let peer, let directoryID): shard.directories.directoryReplaced(of: peer, by: directoryID)
-        case .storeRetired(let peer, _):
+        case .directoryReplaced(let peer, let directoryID):
+            shard.directories.directoryReplaced(of: peer, by: directoryID)
+        case .directoryRetired(let peer, _):
             shard.directories.checkRetired(peer)
             if let metadata = shard.replicas[.topology] { shard.membership.reconcileIfNeeded(metadata) }
         case .nodeIncarnation(shard.node, shard.incarnation):

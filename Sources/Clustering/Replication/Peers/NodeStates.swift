@@ -16,7 +16,7 @@ package struct NodeStates {
             return shard.isUp(node) || isReachedByPeer ? .cutOff : .down
         }
         let hasStarted = shard.topology.incarnation(of: node).map { $0 >= process } ?? false
-        return hasStarted || shard.planted(.countsWaitingNodes) ? .serving : .starting
+        return hasStarted || shard.planted(.waitingNodeCounted) ? .serving : .starting
     }
 
     /// Whether a peer came up in the last five seconds and is still replaying its logs.

@@ -48,7 +48,7 @@ package enum PeerMessageKind: UInt8, Sendable {
     /// The nodes that are up and connected to the sender, a u16 each.
     case reachableNodes = 20
     /// The sender's list of each node's past starts (`StartHistoryMessage`), used to detect a restore from a backup.
-    case storeHistories = 21
+    case startHistories = 21
     /// A u64 sequence number that keeps messages on the worker shards' connections from overtaking those on the main
     /// connection; see `PeerLinkMarks`. Sent only to a node with the same number of workers.
     case mark = 22

@@ -83,7 +83,7 @@ package struct PeerState {
     package private(set) var isLinked = false
     /// The peer's process, data directory and release on the newest data connection; nil before the first connection.
     package private(set) var process: Incarnation?
-    package private(set) var directoryID: StoreID?
+    package private(set) var directoryID: DirectoryID?
     package private(set) var featureLevel: FeatureLevel?
     /// Until this time, the data directory named in the peer's handshake is not trusted. The metadata has just recorded
     /// a new directory for the peer, and the open connection may be left over from its previous process.
@@ -128,7 +128,7 @@ package struct PeerState {
 
     /// The data directory that the peer runs on; nil if it is unknown or retired. The heartbeats must come from the
     /// connected process, because a connection can stay open long after its process has ended.
-    package func currentDirectory(at now: Instant) -> StoreID? {
+    package func currentDirectory(at now: Instant) -> DirectoryID? {
         guard isReached, process == heardProcess, !standing.isRetiredDirectory else { return nil }
         return directoryDistrustedUntil <= now ? directoryID : nil
     }

@@ -9,9 +9,9 @@ extension Shard {
         var isAdmitted = peer.startHistoryCheck.admitsMessages
         do {
             while let message = try reader.next() {
-                guard isAdmitted || message.kind == .storeHistories else { continue }
+                guard isAdmitted || message.kind == .startHistories else { continue }
                 try receive(message.kind, message.content, group: message.group, from: node)
-                guard message.kind == .storeHistories else { continue }
+                guard message.kind == .startHistories else { continue }
                 guard let peer = peers[node], !peer.standing.isDistrusted else { return true }
                 isAdmitted = peer.startHistoryCheck.admitsMessages
             }
@@ -30,7 +30,7 @@ extension Shard {
         case .raft where !trust.mayReplicate, .snapshot where !trust.mayReplicate,
             .repair where !trust.mayReplicate, .repairRequest where !trust.mayReplicate:
             break
-        case .storeHistories: try startHistories.receive(startHistories: content, from: node)
+        case .startHistories: try startHistories.receive(startHistories: content, from: node)
         case .counts: try counts.receive(counts: content, from: node)
         case .electionRequest:
             if let leader = try lateLeaders.receive(electionRequest: content, group: group) {

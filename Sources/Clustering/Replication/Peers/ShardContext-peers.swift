@@ -28,7 +28,7 @@ extension ShardContext {
     package var liveNodes: [NodeID] { ([node] + peerNodes.filter { peers[$0]?.isUp ?? false }).sorted() }
 
     /// Returns a node's data directory according to the local metadata, or else the cluster's initial configuration.
-    package func registeredDirectory(of node: NodeID) -> StoreID? {
+    package func registeredDirectory(of node: NodeID) -> DirectoryID? {
         if let directoryID = topology.directoryID(of: node) { return directoryID }
         return topology.isForgotten(node) ? nil : initialMembers.first { $0.node == node }?.directoryID
     }
@@ -48,7 +48,7 @@ extension ShardContext {
         guard let member = replica.descriptor.member(node), let directoryID = peers[node]?.directoryID else {
             return false
         }
-        return member.directoryID == directoryID || planted(.acceptsAnyStore)
+        return member.directoryID == directoryID || planted(.emptyStoreVotes)
     }
 
     func isReachable(_ node: NodeID, of replica: Replica) -> Bool {

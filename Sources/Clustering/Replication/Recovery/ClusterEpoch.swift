@@ -10,7 +10,7 @@ package struct ClusterEpoch: Hashable, Sendable {
     /// A node's process that took part in the forced recovery.
     struct InitialMember: Hashable, Sendable {
         var node: NodeID
-        var directoryID: StoreID
+        var directoryID: DirectoryID
         var incarnation: Incarnation
         var nonce: UInt32
         /// Carried over to later epochs, because the directory's replicas may not have caught up yet.
@@ -35,12 +35,12 @@ package struct ClusterEpoch: Hashable, Sendable {
 
     var isFirst: Bool { range.number == 0 }
 
-    func initialMember(on directoryID: StoreID) -> InitialMember? {
+    func initialMember(on directoryID: DirectoryID) -> InitialMember? {
         initialMembers.first { $0.directoryID == directoryID }
     }
 
     /// For each recovered directory, the start before which its history no longer counts in rollback checks.
-    var recoveredStarts: [StoreID: Incarnation] {
+    var recoveredStarts: [DirectoryID: Incarnation] {
         Dictionary(
             initialMembers.compactMap { initialMember in
                 initialMember.recovery.map { (initialMember.directoryID, $0.start) }
@@ -52,7 +52,7 @@ package struct ClusterEpoch: Hashable, Sendable {
     /// was absent and has seen no write that the recovered directories lack.
     ///
     /// - Parameter state: the message that the directory's node sends, or would send, to a peer.
-    func admits(_ directoryID: StoreID, in state: StartHistoryMessage) -> Bool {
+    func admits(_ directoryID: DirectoryID, in state: StartHistoryMessage) -> Bool {
         guard state.epoch.range.number < range.number else { return false }
         guard !state.isEmpty else { return true }
         guard let initialMember = initialMember(on: directoryID) else {
@@ -74,7 +74,7 @@ extension ClusterEpoch {
         writer.write(UInt8(initialMembers.count))
         for initialMember in initialMembers {
             writer.write(initialMember.node.rawValue)
-            writer.write(store: initialMember.directoryID)
+            writer.write(directoryID: initialMember.directoryID)
             writer.write(initialMember.incarnation.rawValue)
             writer.write(initialMember.nonce)
             writer.write(initialMember.recovery?.range.number ?? 0)
@@ -90,7 +90,7 @@ extension ClusterEpoch {
         var initialMembers: [InitialMember] = []
         for _ in 0..<(try reader.read(UInt8.self)) {
             var initialMember = InitialMember(
-                node: NodeID(try reader.read()), directoryID: try reader.readStore(),
+                node: NodeID(try reader.read()), directoryID: try reader.readDirectoryID(),
                 incarnation: Incarnation(try reader.read()), nonce: try reader.read())
             let last = Recovery(range: EpochRange(number: try reader.read()), start: Incarnation(try reader.read()))
             if last.range.number > 0 { initialMember.recovery = last }

@@ -37,7 +37,7 @@ package struct GroupLosses: Sendable {
     ///   - directoryID: the data directory's identity.
     ///   - lost: the nodes whose data directories are permanently lost.
     /// - Returns: nil if the losses do not affect the group, or if this directory is not a surviving voter.
-    package init?(_ recovered: RecoveredGroup, directoryID: StoreID, lost: Set<NodeID>) {
+    package init?(_ recovered: RecoveredGroup, directoryID: DirectoryID, lost: Set<NodeID>) {
         guard let created = recovered.created, let initialDescriptor = try? GroupDescriptor(decoding: created),
             !initialDescriptor.isVolatile
         else { return nil }
@@ -93,9 +93,11 @@ package struct GroupLosses: Sendable {
     }
 }
 
-extension StoreID {
+extension DirectoryID {
     /// A wildcard that stands for any data directory of a node.
-    static func anyDirectory(of node: NodeID) -> StoreID { StoreID(high: .max, low: .max - UInt64(node.rawValue)) }
+    static func anyDirectory(of node: NodeID) -> DirectoryID {
+        DirectoryID(high: .max, low: .max - UInt64(node.rawValue))
+    }
 }
 
 extension GroupDescriptor {
@@ -130,7 +132,7 @@ extension GroupDescriptor {
 
     /// Returns the configuration that the replica in `directoryID` uses. If a group with permanent learners has lost
     /// its quorum, each survivor regards itself as the only voter, and `LossRecovery` lets just one of them campaign.
-    func after(_ losses: [Member], in group: GroupID, on directoryID: StoreID) -> GroupDescriptor {
+    func after(_ losses: [Member], in group: GroupID, on directoryID: DirectoryID) -> GroupDescriptor {
         guard !losses.isEmpty, hasPermanentLearners(in: group),
             members.contains(where: { $0.directoryID == directoryID }),
             lacksQuorum(without: { member in losses.contains { $0.directoryID == member.directoryID } })

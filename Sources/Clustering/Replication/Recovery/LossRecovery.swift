@@ -12,7 +12,7 @@ package final class LossRecovery {
 
     private unowned let shard: Shard
     /// The permanently lost data directories and their nodes, according to the local replicas' stored metadata.
-    private var lostDirectories: [StoreID: NodeID] = [:]
+    private var lostDirectories: [DirectoryID: NodeID] = [:]
     /// The last index and term of each peer's logs.
     private var logEnds: [NodeID: [GroupID: LogEnd]] = [:]
     private var askedAt: [NodeID: Instant] = [:]
@@ -41,9 +41,9 @@ package final class LossRecovery {
     /// Adds the permanently lost data directories that another shard (a thread hosting replicas) found at startup.
     func addLosses(of other: LossRecovery) { lostDirectories.merge(other.lostDirectories) { node, _ in node } }
 
-    func isLost(_ directoryID: StoreID) -> Bool { lostDirectories[directoryID] != nil }
+    func isLost(_ directoryID: DirectoryID) -> Bool { lostDirectories[directoryID] != nil }
 
-    func isLost(_ directoryID: StoreID, of node: NodeID) -> Bool { lostDirectories[directoryID] == node }
+    func isLost(_ directoryID: DirectoryID, of node: NodeID) -> Bool { lostDirectories[directoryID] == node }
 
     /// Whether a peer's data is permanently lost. A peer that has rejoined on a new disk may hold newer entries.
     func isLost(_ peer: NodeID, for replica: Replica) -> Bool {
@@ -72,7 +72,7 @@ package final class LossRecovery {
         guard shard.isMain, !lostDirectories.isEmpty, shard.isMetadataCurrent else { return }
         for node in unreportedLosses {
             guard let directoryID = shard.registeredDirectory(of: node) else { continue }
-            shard.metadataProposer.propose(.replaceStore(node, directoryID, by: directoryID.awaited))
+            shard.metadataProposer.propose(.replaceDirectory(node, directoryID, by: directoryID.awaited))
         }
     }
 
@@ -99,7 +99,7 @@ package final class LossRecovery {
 
     /// Moves a recovered replica past all terms in which it may have voted. Call it before Raft sees a message.
     func skipForgottenTerms(_ replica: Replica) {
-        guard replica.raft.term < termFloor, predatesEpoch(replica), !shard.planted(.reusesQueueIDs) else { return }
+        guard replica.raft.term < termFloor, predatesEpoch(replica), !shard.planted(.queueIdsReused) else { return }
         shard.step(replica) { [termFloor] in $0.skip(to: termFloor, into: &$1) }
     }
 
@@ -107,7 +107,7 @@ package final class LossRecovery {
     /// because one of them may have the longest log.
     func isCandidate(_ replica: Replica, in epoch: ClusterEpoch? = nil) -> Bool {
         let epoch = epoch ?? self.epoch
-        guard !epoch.isFirst, !shard.planted(.ignoresLearnerLogs) else { return replica.raft.canCampaign }
+        guard !epoch.isFirst, !shard.planted(.learnerLogIgnored) else { return replica.raft.canCampaign }
         let voters = replica.descriptor.members.count {
             $0.role == .voter && epoch.initialMember(on: $0.directoryID) != nil
         }

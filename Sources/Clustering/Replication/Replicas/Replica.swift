@@ -58,7 +58,7 @@ final class Replica {
     init(
         group: GroupID, initialDescriptor: GroupDescriptor, stateType: any GroupState.Type,
         configurations: [ReplicaMetadata.Configuration],
-        losses: [GroupDescriptor.Member], node: NodeID, directoryID: StoreID, restored: RestoredLog,
+        losses: [GroupDescriptor.Member], node: NodeID, directoryID: DirectoryID, restored: RestoredLog,
         locations: EntryLocations, snapshotThreshold: Int, now: Instant
     ) {
         self.group = group
@@ -201,7 +201,7 @@ final class Replica {
     func reportLogEndInVotes(_ isReported: Bool) { raft.reportsLogEnd = isReported }
 
     #if TEST_HOOKS
-        func plant(_ bug: RaftBug) { raft.planted.activeBug = bug }
+        func plant(_ bug: PlantedBug) { raft.planted.activeBug = bug }
 
         /// Returns the first broken invariant between the replica's parts; nil if all hold. Call it between ticks.
         func checkInvariants() -> String? {

@@ -130,7 +130,7 @@ extension ReplicaMetadata {
         writer.write(UInt8(losses.count))
         for member in losses {
             writer.write(member.node.rawValue)
-            writer.write(store: member.directoryID)
+            writer.write(directoryID: member.directoryID)
             writer.write(member.role.rawValue)
         }
         if version >= Version.withStartHistories { (startHistories ?? StartHistories()).encode(into: &writer) }
@@ -165,7 +165,7 @@ extension ReplicaMetadata {
         let count = try reader.read(UInt8.self)
         for _ in 0..<count {
             let node = NodeID(try reader.read(UInt16.self))
-            let directoryID = try reader.readStore()
+            let directoryID = try reader.readDirectoryID()
             guard let role = GroupDescriptor.Role(rawValue: try reader.read()) else { throw .invalid("role") }
             losses.append(GroupDescriptor.Member(node: node, directoryID: directoryID, role: role))
         }

@@ -134,7 +134,7 @@ package final class OpenedDirectory: Sendable {
             "data directory opened", metadata: OpenedDirectory.metadata(opening, directory: configuration.directory))
     }
 
-    private static func memoryFile(for disk: FileDisk, _ directoryID: StoreID, logger: Logger) -> MemoryFile? {
+    private static func memoryFile(for disk: FileDisk, _ directoryID: DirectoryID, logger: Logger) -> MemoryFile? {
         do throws(DiskFailure) {
             return try MemoryFile(for: disk, directoryID: directoryID)
         } catch {

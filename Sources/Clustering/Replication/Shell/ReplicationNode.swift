@@ -229,7 +229,7 @@ extension ReplicationNode: NodeShell {
         hasOrderForOlderRelease = (try? NextStart(on: disk).write(to: disk)) == nil
     }
 
-    package func save(_ peerLogPositions: [StoreID: ProcessLogPosition]) {
+    package func save(_ peerLogPositions: [DirectoryID: ProcessLogPosition]) {
         write("known-stores") { try PeerLogPositions.write(peerLogPositions, to: $0) }
     }
 

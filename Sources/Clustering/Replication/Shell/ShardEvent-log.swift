@@ -25,7 +25,7 @@ extension ShardEvent {
             logger.error(
                 "malformed message from \(name(of: node))",
                 metadata: ["node": "\(node)", "reason": "\(reason)"])
-        case .foreignStore(let node, let directoryID):
+        case .foreignDirectory(let node, let directoryID):
             logger.error(
                 "\(name(of: node)) is running on a data directory that has been replaced; ignoring its messages",
                 metadata: ["node": "\(node)", "store": "\(directoryID)"])
@@ -66,9 +66,9 @@ extension ShardEvent {
                 metadata: ["group": "\(group)", "index": "\(index)"])
         // Events that make the node restart are not logged here, because the restart is.
         case .staleIncarnation, .historyAbandoned: break
-        case .storeReplaced(let node, let directoryID) where directoryID.isAwaited:
+        case .directoryReplaced(let node, let directoryID) where directoryID.isAwaited:
             logger.warning("the cluster continues without the permanently lost data directory of \(name(of: node))")
-        case .storeReplaced(let node, let directoryID):
+        case .directoryReplaced(let node, let directoryID):
             let isEarlierDirectory = shard.topology.dataDirectories(of: node).dropLast().contains {
                 $0.directoryID == directoryID
             }

@@ -194,7 +194,7 @@ final class SnapshotReceiver {
         // The old log may conflict with the leader's snapshot. Tell crash recovery never to fall back on that log.
         if !keepsSuffix || replica.unverified != .none { replica.snapshots.replacesLog = true }
         shard.snapshotTaker.write(incoming.state, at: name, live: Self.ranges(live.map(\.index)), of: replica)
-        guard !replica.raft.planted(.installsBeforeDurable) else { return installationDurable(replica) }
+        guard !replica.raft.planted(.snapshotAckBeforeFsync) else { return installationDurable(replica) }
         shard.barriers.add(.installation(replica.group))
     }
 
@@ -276,7 +276,7 @@ final class SnapshotReceiver {
         guard let incoming = replica.reception.snapshot, let install = incoming.install else { return }
         let index = incoming.name.index
         invariant(
-            index > replica.applied || replica.raft.planted(.appliesUncommitted),
+            index > replica.applied || replica.raft.planted(.applyBeforeCommit),
             "a snapshot never moves the state machine backwards")
         _ = replica.reception.end()
         adoptConfiguration(of: incoming, keepsSuffix: install.keepsSuffix, replica)

@@ -44,7 +44,7 @@ extension MQTTStoreMachine {
     /// Ends the abandoned sessions for whose sake a message would be refused, and returns whether there were any.
     mutating func endAbandonedSessions(blocking recipients: MessageRecipients) -> Bool {
         guard !recipients.isStoreFull else { return endAbandonedSessions(.storeFull) }
-        guard let cutoff = abandonmentCutoff, !planted(.keepsAbandonedSessions) else { return false }
+        guard let cutoff = abandonmentCutoff, !planted(.abandonedSessionKept) else { return false }
         var blockers = Set(recipients.fullSessions.filter { queues.sessions.isOffline($0, since: cutoff) })
         for filter in recipients.fullFilters {
             // A shared subscription ends only with its last member.

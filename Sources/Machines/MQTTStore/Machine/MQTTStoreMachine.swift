@@ -20,7 +20,7 @@ package struct MQTTStoreMachine: Sendable {
     var restoration = RestoreProgress()
     var sweep = ExpirySweep()
     var pendingWills = PendingWills()
-    package var planted = BugSwitch<MQTTBug>()
+    package var planted = BugSwitch()
 
     package init() {}
 
@@ -218,7 +218,7 @@ package struct MQTTStoreMachine: Sendable {
                 topic: will.message.topic.compacted(), delay: will.delay, isEmpty: will.message.payload.isEmpty)
         }
         let now = time
-        let forgetsPacketIDs = planted(.forgetsPacketIDs)
+        let forgetsPacketIDs = planted(.packetIdsForgotten)
         queues.sessions.update(number) { session in
             session.user = request.user
             session.expiry = request.expiry
@@ -287,7 +287,7 @@ package struct MQTTStoreMachine: Sendable {
         let numbers = gateways.sessions(on: node)
         for number in numbers {
             disconnect(
-                number, publishesWill: !planted(.losesWills), sentThrough: nil, reason: .nodeLost,
+                number, publishesWill: !planted(.willsLostWithNode), sentThrough: nil, reason: .nodeLost,
                 suspendsShared: !rules.splitsLongJobs)
         }
         if rules.splitsLongJobs { queues.suspendShared(ofLost: numbers) }

@@ -36,10 +36,10 @@ package struct Backlog: Sendable {
 
     /// Ends the move reservations and forgets the job keys that have expired by `time`.
     @inline(never)
-    mutating func expireRecords(at time: UInt64, _ planted: BugSwitch<QueueBug>) {
+    mutating func expireRecords(at time: UInt64, _ planted: BugSwitch) {
         jobs.expire(at: time)
         while let position = reserved.deadlines.first(dueAt: time), let reservation = reserved[position] {
-            if planted(.lapsedReservationIsLost) { delete(reservation.message) } else { release(reservation) }
+            if planted(.lapsedReservationLost) { delete(reservation.message) } else { release(reservation) }
         }
     }
 

@@ -27,7 +27,7 @@ extension DeadLetterFloor {
                 lowestNumber = min(lowestNumber, run.first.rawValue &+ run.state.deadLetterOffset)
             }
         }
-        if !queue.planted(.floorPassesBlockedLetters) {
+        if !queue.planted(.floorPassesBlocked) {
             for consumer in queue.consumers where consumer.options.takesDeadLetters {
                 consumer.unsettled.forEach { include($0.messages) }
             }

@@ -3,7 +3,7 @@ import Primitives
 /// The compact form of a `QueueMachine` that has no messages, sessions or timeouts.
 package final class DormantQueue {
     private let version: UInt32
-    private let planted: BugSwitch<QueueBug>
+    private let planted: BugSwitch
     private let appliedIndex: LogIndex
     private let time: WallTime
     private let clockLead: UInt64

@@ -13,7 +13,7 @@ extension QueueMachine {
         guard let id = options.publishingID, let index = publishers.links.index(of: id.publisher) else {
             return record(.rejected(.full), at: sessionIndex, sequence: context.sequence - 1, into: &effects)
         }
-        let mayRepeat = options.mayRepeat && !planted(.storesRepeatsOfLinks)
+        let mayRepeat = options.mayRepeat && !planted(.shovelRepeatStored)
         switch publishers.links.records[index].decideAdmission(
             id.number, mayRepeat: mayRepeat, from: context.id, at: time)
         {
@@ -23,7 +23,7 @@ extension QueueMachine {
             if store(&self, &effects) {
                 publishers.links.records[index].remember(id.number)
             } else {
-                publishers.links.records[index].isBlocked = !planted(.letsLinksOvertake)
+                publishers.links.records[index].isBlocked = !planted(.refusedMessageOvertaken)
             }
         }
     }
@@ -32,7 +32,7 @@ extension QueueMachine {
     /// redelivered first, and the queue may not notice for a long time that their connection is dead.
     mutating func replaceConsumers(of link: UInt64, into effects: inout [QueueEffect]) {
         let slots = sessions.flatMap { $0.consumers.map { Int($0.slot) } }.filter { consumers[$0].options.link == link }
-        for slot in slots where !planted(.keepsOldLinkConsumers) {
+        for slot in slots where !planted(.oldShovelConsumerKept) {
             takeAll(from: slot, .unused)
             if consumers[slot].isAttached { effects.append(.consumerGone(consumers[slot].id)) }
             detach(slot)

@@ -5,12 +5,12 @@ extension QueueMachine {
     /// Recalls one dead letter. The forwarder keeps the others, because only it knows which targets have stored them.
     /// - Returns: false if a copy may be in transit. It cannot be withdrawn, so the dead letter must not be changed.
     mutating func recallDeadLetter(at position: Position, into effects: inout [QueueEffect]) -> Bool {
-        let guardsCopies = behaviour.guardsCopiesInTransit && !planted(.recallsLettersInTransit)
+        let guardsCopies = behaviour.guardsCopiesInTransit && !planted(.letterInTransitMoved)
         if let waiting = backlog.deadLetters.runs.message(at: position) {
             // A number shows that an earlier forwarder had the dead letter. The next one finds out what became of it.
             return !guardsCopies || !rules.hasDeadLetterExchange || waiting.run.state.deadLetterOffset == 0
         }
-        guard behaviour.recallsSingleDeadLetters, !planted(.recallsAllLetters) else {
+        guard behaviour.recallsSingleDeadLetters, !planted(.allLettersRecalled) else {
             recallAllDeadLetters(into: &effects)
             return true
         }
@@ -30,7 +30,7 @@ extension QueueMachine {
     /// may have recalled the dead letter since this queue refused the successor's copy.
     @inline(never)
     func isSuperseded(_ floor: DeadLetterFloor, of publisher: UInt64) -> Bool {
-        behaviour.guardsCopiesInTransit && !planted(.acceptsReplacedForwarders)
+        behaviour.guardsCopiesInTransit && !planted(.lateCopyStored)
             && publishers.floor(of: publisher)?.isNewer(than: floor) ?? false
     }
 

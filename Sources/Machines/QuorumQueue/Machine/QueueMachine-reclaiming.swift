@@ -63,7 +63,7 @@ extension QueueMachine {
     @inline(never)
     mutating func reportLateSettlement(at index: Int, sequence: UInt64, into effects: inout [QueueEffect]) {
         record(.reclaimed, at: index, sequence: sequence, into: &effects)
-        guard planted(.settlesReclaimed) else { return }
+        guard planted(.reclaimedMessageSettled) else { return }
         for slot in consumers.indices where !consumers[slot].isGone && consumers[slot].reclaimedThrough == 0 {
             settle(slot, 1...CommandLimits.number)
         }

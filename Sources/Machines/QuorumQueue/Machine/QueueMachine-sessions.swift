@@ -10,7 +10,7 @@ extension QueueMachine.CommandContext {
         to machine: inout QueueMachine, into effects: inout [QueueEffect]
     ) {
         if isRefused { return }
-        if sessionIndex == nil, command != .open, machine.planted(.opensUnknownSessions) {
+        if sessionIndex == nil, command != .open, machine.planted(.expiredSessionRevived) {
             sessionIndex = machine.reopenSession(id, lastApplied: sequence - 1)
         }
         guard let sessionIndex else {
@@ -109,7 +109,7 @@ extension QueueMachine.CommandContext {
         if sequence > expectedSequence {
             newCommandCount = Int(sequence - expectedSequence)
             machine.sessions[sessionIndex].lastApplied = sequence - 1
-        } else if machine.planted(.repeatsNewest) && sequence == expectedSequence {
+        } else if machine.planted(.resentCommandsRepeated) && sequence == expectedSequence {
             newCommandCount = count
         }
         machine.scheduleConfirmation(sessionIndex)

@@ -60,7 +60,7 @@ public struct QueueMachine: Sendable {
     /// The stream state, if this is a stream or a queue that has ever archived acknowledged messages in one.
     package internal(set) var stream: StreamState?
     /// The bug that the simulator injects; not replicated. `planted(…)` is always false in a server.
-    package var planted = BugSwitch<QueueBug>()
+    package var planted = BugSwitch()
 
     /// Reusable buffers, which are not part of the replicated state.
     struct Scratch: Sendable {

@@ -40,10 +40,10 @@ struct ConsumerRotation: Sendable {
         return nil
     }
 
-    /// Removes and returns the next consumer, in hash order if the simulator has injected the bug `servesByHash`.
-    mutating func popFirst(_ planted: BugSwitch<QueueBug>) -> (slot: UInt32, isAlone: Bool)? {
+    /// Removes and returns the next consumer, in hash order if the simulator has injected the bug `dictionaryOrder`.
+    mutating func popFirst(_ planted: BugSwitch) -> (slot: UInt32, isAlone: Bool)? {
         #if TEST_HOOKS
-            if case .servesByHash(let seed) = planted.activeBug { return popLowestHash(seed: seed) }
+            if planted(.dictionaryOrder) { return popLowestHash(seed: UInt64(planted.salt) << 32) }
         #endif
         return popFirst()
     }

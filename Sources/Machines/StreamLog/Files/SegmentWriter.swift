@@ -15,9 +15,9 @@ final class SegmentWriter<D: Disk> {
     private var sharing: LogSharing
     private(set) var newestLinkedSegment: UInt32 = 0
     private(set) var sharedBlocks: UInt64 = 0
-    private let planted: BugSwitch<StreamBug>
+    private let planted: BugSwitch
 
-    init(disk: D, reader: SegmentReader<D>, policy: SharingPolicy, planted: BugSwitch<StreamBug>) {
+    init(disk: D, reader: SegmentReader<D>, policy: SharingPolicy, planted: BugSwitch) {
         sharing = LogSharing(policy)
         self.planted = planted
         self.disk = disk
@@ -214,7 +214,7 @@ final class SegmentWriter<D: Disk> {
     /// - Throws: If the sync fails or chunks turn out to be lost. Lost chunks are removed from the inventory.
     private func sync(_ segment: StoredSegment) throws(DiskFailure) {
         guard !segment.isMissing else { return }
-        if planted(.acknowledgesBeforeSync) && segment.name.logSegment != nil { return }
+        if planted(.ackBeforeStreamSync) && segment.name.logSegment != nil { return }
         if segment.syncedLength < segment.length {
             try reader.checkPresence(of: segment)
             guard !segment.isMissing else { throw .notFound(segment.name.segment) }

@@ -20,7 +20,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
         var position = 0
     }
 
-    package init(disk: D, policy: SharingPolicy = SharingPolicy(), planted: BugSwitch<StreamBug> = BugSwitch()) {
+    package init(disk: D, policy: SharingPolicy = SharingPolicy(), planted: BugSwitch = BugSwitch()) {
         self.disk = disk
         reader = SegmentReader(disk: disk)
         writer = SegmentWriter(disk: disk, reader: reader, policy: policy, planted: planted)

@@ -28,26 +28,6 @@ package struct StreamAppend: Sendable {
     }
 }
 
-/// The bugs that the simulator can plant in streams, to test that its checks detect them.
-package enum StreamBug: Sendable {
-    /// A snapshot forgets the publishers' highest IDs.
-    case forgetsSequences
-    /// A snapshot releases log entries before the stream's files are synced.
-    case snapshotsBeforeSync
-    /// The store acknowledges a sync without syncing the segments that refer to the log.
-    case acknowledgesBeforeSync
-    /// A leader's snapshot is installed before its records have been fetched.
-    case installsWithoutRecords
-    /// Retention by size removes more than the limit requires.
-    case trimsTooMuch
-    /// A replica skips damaged chunks and serves the following ones instead.
-    case readsPastGaps
-    /// A leaving member deletes its files before the leader has verified its own.
-    case releasesUnverified
-    /// A follower that gets no entries keeps its readers waiting.
-    case keepsReadersWaiting
-}
-
 /// The replicated state of a stream, or of a queue's archive (message history). It holds no messages, so its size does
 /// not depend on the stream's length. Each replica copies the messages from the log to its `StreamStorage`.
 package struct StreamState: Sendable {

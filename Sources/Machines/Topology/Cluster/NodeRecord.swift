@@ -5,13 +5,13 @@ package struct NodeRecord: Hashable, Sendable {
     package var id: NodeID
     /// Like `warren@host`; at most 255 bytes.
     package var name: String
-    package var directoryID: StoreID
+    package var directoryID: DirectoryID
     package var peerAddress: String
     package var clientAddress: String
     package var managementAddress: String
 
     package init(
-        id: NodeID, name: String, directoryID: StoreID, peerAddress: String, clientAddress: String,
+        id: NodeID, name: String, directoryID: DirectoryID, peerAddress: String, clientAddress: String,
         managementAddress: String
     ) {
         self.id = id

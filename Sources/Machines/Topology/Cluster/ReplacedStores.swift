@@ -8,12 +8,12 @@ package import Primitives
 
 package struct LogHighWaterMark: Hashable, Sendable {
     package var node: NodeID
-    package var directoryID: StoreID
+    package var directoryID: DirectoryID
     package var incarnation: Incarnation
     /// The last durable frame at the time of the report. It never decreases for one directory.
     package var frame: UInt64
 
-    package init(node: NodeID, directoryID: StoreID, incarnation: Incarnation, frame: UInt64) {
+    package init(node: NodeID, directoryID: DirectoryID, incarnation: Incarnation, frame: UInt64) {
         self.node = node
         self.directoryID = directoryID
         self.incarnation = incarnation
@@ -22,20 +22,20 @@ package struct LogHighWaterMark: Hashable, Sendable {
 }
 
 extension Topology {
-    package func isReplaced(_ directoryID: StoreID, of node: NodeID) -> Bool {
+    package func isReplaced(_ directoryID: DirectoryID, of node: NodeID) -> Bool {
         let directoryRecords = dataDirectories(of: node)
         return directoryRecords.last?.directoryID != directoryID
             && directoryRecords.contains { $0.directoryID == directoryID }
     }
 
     /// Whether this data directory was replaced and no queue depends on it any more.
-    package func isRetired(_ directoryID: StoreID, of node: NodeID) -> Bool {
+    package func isRetired(_ directoryID: DirectoryID, of node: NodeID) -> Bool {
         isReplaced(directoryID, of: node) && box.state.replaced[directoryID] == nil
     }
 
     /// The replaced data directories that may rejoin, sorted, each with the queues whose groups may still depend on it.
     /// The queues are in no particular order.
-    package var returningStores: [(directoryID: StoreID, queues: [UInt64])] {
+    package var returningDirectories: [(directoryID: DirectoryID, queues: [UInt64])] {
         box.state.replaced.sorted { $0.key < $1.key }.map { (directoryID: $0.key, queues: Array($0.value)) }
     }
 
@@ -46,7 +46,7 @@ extension Topology {
 
     /// Whether a queue still depends on a replaced data directory and can report when it no longer does. A queue
     /// without a majority elsewhere is not counted: it lets the directory rejoin, but must not make callers wait.
-    package func hasDependentQueues(_ directoryID: StoreID) -> Bool {
+    package func hasDependentQueues(_ directoryID: DirectoryID) -> Bool {
         box.state.replaced[directoryID]?.contains { id in
             guard let replicas = box.state.queue(id: id)?.replicas else { return false }
             return replicas.count { !isReplicaLost(ofQueue: id, on: $0.node) } >= majority(of: replicas.count)
@@ -54,11 +54,11 @@ extension Topology {
     }
 
     /// The node to which a data directory belongs or belonged.
-    package func owner(of directoryID: StoreID) -> NodeID? { box.state.owner(of: directoryID) }
+    package func owner(of directoryID: DirectoryID) -> NodeID? { box.state.owner(of: directoryID) }
 }
 
 extension TopologyState {
-    func owner(of directoryID: StoreID) -> NodeID? {
+    func owner(of directoryID: DirectoryID) -> NodeID? {
         dataDirectories.filter { $0.value.contains { $0.directoryID == directoryID } }.keys.min()
     }
 
@@ -72,7 +72,7 @@ extension TopologyState {
     }
 
     /// Records that `new` replaced `old`, and which queues still depend on `old`.
-    mutating func recordReplacement(of old: StoreID, by new: StoreID, at node: NodeID) {
+    mutating func recordReplacement(of old: DirectoryID, by new: DirectoryID, at node: NodeID) {
         guard rules.tracksReplacedDirectories else { return }
         replaced[new] = nil
         if new.isAwaited {
@@ -84,14 +84,14 @@ extension TopologyState {
         }
     }
 
-    mutating func storeLeft(
-        _ directoryID: StoreID, _ queues: [UInt64], _ changes: inout [TopologyChange]
+    mutating func directoryLeft(
+        _ directoryID: DirectoryID, _ queues: [UInt64], _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
         guard var dependentQueueIDs = replaced[directoryID] else { return .done }
         for queue in queues { dependentQueueIDs.remove(queue) }
         replaced[directoryID] = dependentQueueIDs.isEmpty ? nil : dependentQueueIDs
         if dependentQueueIDs.isEmpty, let node = owner(of: directoryID) {
-            changes.append(.storeRetired(node, directoryID))
+            changes.append(.directoryRetired(node, directoryID))
         }
         return .done
     }
@@ -120,14 +120,14 @@ extension TopologyState {
 extension LogHighWaterMark {
     func encode(into writer: inout ByteWriter) {
         writer.write(node.rawValue)
-        writer.write(store: directoryID)
+        writer.write(directoryID: directoryID)
         writer.write(incarnation.rawValue)
         writer.write(frame)
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         self.init(
-            node: NodeID(try reader.read()), directoryID: try reader.readStore(),
+            node: NodeID(try reader.read()), directoryID: try reader.readDirectoryID(),
             incarnation: Incarnation(try reader.read()),
             frame: try reader.read())
     }

@@ -265,7 +265,7 @@ extension NodeRecord {
     func encode(into writer: inout ByteWriter) {
         writer.write(id.rawValue)
         writer.writeLengthPrefixed(name)
-        writer.write(store: directoryID)
+        writer.write(directoryID: directoryID)
         writer.writeLengthPrefixed(peerAddress)
         writer.writeLengthPrefixed(clientAddress)
         writer.writeLengthPrefixed(managementAddress)
@@ -274,7 +274,7 @@ extension NodeRecord {
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         self.init(
             id: NodeID(try reader.read()), name: try reader.readText(),
-            directoryID: try reader.readStore(),
+            directoryID: try reader.readDirectoryID(),
             peerAddress: try reader.readText(limit: TopologyLimit.text),
             clientAddress: try reader.readText(limit: TopologyLimit.text),
             managementAddress: try reader.readText(limit: TopologyLimit.text))

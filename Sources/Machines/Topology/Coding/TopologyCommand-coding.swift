@@ -58,17 +58,17 @@ extension TopologyCommand {
             writer.write(owner.incarnation.rawValue)
             writer.write(owner.connection)
         case .registerNode(let record): record.encode(into: &writer)
-        case .replaceStore(let node, let old, let new):
+        case .replaceDirectory(let node, let old, let new):
             writer.write(node.rawValue)
-            writer.write(store: old)
-            writer.write(store: new)
+            writer.write(directoryID: old)
+            writer.write(directoryID: new)
         case .nodeIncarnation(let node, let incarnation), .nodeLost(let node, let incarnation):
             writer.write(node.rawValue)
             writer.write(incarnation.rawValue)
         case .admitNode(let record): record.encode(into: &writer)
         case .forgetNode(let node, let directoryID):
             writer.write(node.rawValue)
-            writer.write(store: directoryID)
+            writer.write(directoryID: directoryID)
         case .setQueueMembers(let id, let members, let leader):
             writer.write(id)
             writer.write(nodes: members)
@@ -77,8 +77,8 @@ extension TopologyCommand {
             writer.write(id)
             writer.write(revision)
         case .raiseFeatureLevel(let level): writer.write(level.rawValue)
-        case .storeLeft(let directoryID, let queues):
-            writer.write(store: directoryID)
+        case .directoryLeft(let directoryID, let queues):
+            writer.write(directoryID: directoryID)
             writer.writeVarint(UInt64(queues.count))
             for queue in queues { writer.write(queue) }
         case .storesReached(let marks):
@@ -122,7 +122,7 @@ extension TopologyCommand {
         case .registerNode: 15
         case .nodeIncarnation: 16
         case .nodeLost: 17
-        case .replaceStore: 18
+        case .replaceDirectory: 18
         case .putPolicy: 19
         case .deletePolicy: 20
         case .setTopicPermissions: 21
@@ -134,7 +134,7 @@ extension TopologyCommand {
         case .setQueueMembers: 27
         case .queueMembersSettled: 28
         case .raiseFeatureLevel: 29
-        case .storeLeft: 30
+        case .directoryLeft: 30
         case .storesReached: 31
         case .ifUnchanged: 32
         case .setZone: 33
@@ -185,7 +185,8 @@ extension TopologyCommand {
         case 16: self = .nodeIncarnation(NodeID(try reader.read()), Incarnation(try reader.read()))
         case 17: self = .nodeLost(NodeID(try reader.read()), Incarnation(try reader.read()))
         case 18:
-            self = .replaceStore(NodeID(try reader.read()), try reader.readStore(), by: try reader.readStore())
+            self = .replaceDirectory(
+                NodeID(try reader.read()), try reader.readDirectoryID(), by: try reader.readDirectoryID())
         case 19: self = .putPolicy(try PolicyRecord(decoding: &reader))
         case 20:
             self = .deletePolicy(
@@ -210,7 +211,7 @@ extension TopologyCommand {
             let value: TopologyValue? = try reader.readFlag() ? try reader.readValue() : nil
             self = .setParameter(name: name, value)
         case 25: self = .admitNode(try NodeRecord(decoding: &reader))
-        case 26: self = .forgetNode(NodeID(try reader.read()), try reader.readStore())
+        case 26: self = .forgetNode(NodeID(try reader.read()), try reader.readDirectoryID())
         case 27:
             self = .setQueueMembers(
                 try reader.read(), try reader.readNodes(), preferredLeader: NodeID(try reader.read()))
@@ -220,10 +221,10 @@ extension TopologyCommand {
             guard let level = FeatureLevel(try reader.read()) else { throw .invalid("feature level") }
             self = .raiseFeatureLevel(level)
         case 30:
-            let directoryID = try reader.readStore()
+            let directoryID = try reader.readDirectoryID()
             var queues: [UInt64] = []
             for _ in 0..<(try reader.readCount(limit: TopologyLimit.queues)) { queues.append(try reader.read()) }
-            self = .storeLeft(directoryID, queues: queues)
+            self = .directoryLeft(directoryID, queues: queues)
         case 31:
             var marks: [LogHighWaterMark] = []
             for _ in 0..<(try reader.readCount(limit: TopologyLimit.members)) {

@@ -89,7 +89,7 @@ extension TopologyState {
             writer.write(node.rawValue)
             writer.writeVarint(UInt64(directoryRecords.count))
             for directoryRecord in directoryRecords {
-                writer.write(store: directoryRecord.directoryID)
+                writer.write(directoryID: directoryRecord.directoryID)
                 writer.write(directoryRecord.since)
             }
         }
@@ -113,7 +113,7 @@ extension TopologyState {
         for (_, mark) in highWaterMarks.sorted(by: { $0.key < $1.key }) { mark.encode(into: &writer) }
         writer.writeVarint(UInt64(replaced.count))
         for (directoryID, queues) in replaced.sorted(by: { $0.key < $1.key }) {
-            writer.write(store: directoryID)
+            writer.write(directoryID: directoryID)
             writer.writeVarint(UInt64(queues.count))
             for queue in queues.sorted() { writer.write(queue) }
         }
@@ -129,7 +129,7 @@ extension TopologyState {
             highWaterMarks[mark.node] = mark
         }
         for _ in 0..<(try reader.readCount(limit: .max)) {
-            let directoryID = try reader.readStore()
+            let directoryID = try reader.readDirectoryID()
             var queues: TreeSet<UInt64> = []
             for _ in 0..<(try reader.readCount(limit: .max)) { queues.insert(try reader.read()) }
             guard !queues.isEmpty else { throw .invalid("replaced store") }
@@ -184,7 +184,8 @@ extension TopologyState {
         let node = NodeID(try reader.read())
         var directoryRecords: [DirectoryRecord] = []
         for _ in 0..<(try reader.readCount(limit: .max)) {
-            directoryRecords.append(DirectoryRecord(directoryID: try reader.readStore(), since: try reader.read()))
+            directoryRecords.append(
+                DirectoryRecord(directoryID: try reader.readDirectoryID(), since: try reader.read()))
         }
         guard !directoryRecords.isEmpty, dataDirectories[node] == nil else { throw .invalid("stores") }
         dataDirectories[node] = directoryRecords

@@ -57,10 +57,10 @@ package enum TopologyCommand: Hashable, Sendable {
     /// Adds a node to the cluster. A removed node cannot return with a data directory that it used before.
     case admitNode(NodeRecord)
     /// Removes the node with this data directory from the cluster; refused while the node has a replica.
-    case forgetNode(NodeID, StoreID)
+    case forgetNode(NodeID, DirectoryID)
     /// Replaces a node's data directory; `stale` if the old one is not the node's current one. The same command lets
     /// the old directory rejoin while queues may depend on it, unless `by` is a placeholder (`isAwaited`).
-    case replaceStore(NodeID, StoreID, by: StoreID)
+    case replaceDirectory(NodeID, DirectoryID, by: DirectoryID)
     /// Records a node's restart and deletes the transient queues of its earlier incarnations.
     case nodeIncarnation(NodeID, Incarnation)
     /// Deletes the transient queues of a node that is considered down in this incarnation.
@@ -68,7 +68,7 @@ package enum TopologyCommand: Hashable, Sendable {
     /// Enables the features up to this level, which all nodes support. The level never decreases.
     case raiseFeatureLevel(FeatureLevel)
     /// Reports that the Raft groups of these queues no longer include a replaced data directory.
-    case storeLeft(StoreID, queues: [UInt64])
+    case directoryLeft(DirectoryID, queues: [UInt64])
     /// Records the nodes' log high-water marks. A data directory that returns with a shorter log was rolled back.
     case storesReached([LogHighWaterMark])
     /// Records the zone of a node; nil if it has none. No replica moves because of it.

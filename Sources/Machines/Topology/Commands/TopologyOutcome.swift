@@ -102,9 +102,9 @@ package enum TopologyChange: Hashable, Sendable {
     case nodeForgotten(NodeID)
     case zoneChanged(NodeID)
     /// A node's data directory was replaced by the given one.
-    case storeReplaced(NodeID, by: StoreID)
+    case directoryReplaced(NodeID, by: DirectoryID)
     /// No queue depends on this replaced data directory any more.
-    case storeRetired(NodeID, StoreID)
+    case directoryRetired(NodeID, DirectoryID)
     /// A new incarnation was first seen. The deletions of the node's transient queues follow.
     case nodeIncarnation(NodeID, Incarnation)
     case featureLevelRaised(FeatureLevel)

@@ -101,8 +101,9 @@ struct Routing: Sendable {
         case .bindingCreated(let binding): update(binding.vhost) { $0.bind(binding) }
         case .bindingDeleted(let binding): update(binding.vhost) { $0.unbind(binding) }
         case .userCreated, .userChanged, .userDeleted, .permissionsSet, .permissionsCleared, .topicPermissionsSet,
-            .topicPermissionsCleared, .limitsChanged, .linksChanged, .nodeRegistered, .nodeForgotten, .storeReplaced,
-            .zoneChanged, .storeRetired, .nodeIncarnation, .queueDefaultsChanged, .spoolOrphaned,
+            .topicPermissionsCleared, .limitsChanged, .linksChanged, .nodeRegistered, .nodeForgotten,
+            .directoryReplaced,
+            .zoneChanged, .directoryRetired, .nodeIncarnation, .queueDefaultsChanged, .spoolOrphaned,
             .queueMembersChanged, .queueLeft, .featureLevelRaised, .replaced, .policySet, .policyCleared:
             break
         }

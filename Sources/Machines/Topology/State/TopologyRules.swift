@@ -32,7 +32,7 @@ struct TopologyRules {
         case .admitNode, .forgetNode, .setQueueMembers, .queueMembersSettled: level >= 2
         case .putUser(let user): allows(user)
         case .bootstrap(let bootstrap): allows(bootstrap.user)
-        case .storeLeft, .storesReached: level >= 5
+        case .directoryLeft, .storesReached: level >= 5
         case .declareExchange(let exchange): allows(exchange.routingType)
         case .ifUnchanged: level >= 10
         case .declareQueue(let queue): level >= (queue.isMQTTStore ? 11 : queue.isDelayQueue ? 13 : 1)
@@ -42,7 +42,7 @@ struct TopologyRules {
         case .putVirtualHost, .deleteVirtualHost, .deleteUser, .setPermissions, .clearPermissions,
             .setTopicPermissions, .clearTopicPermissions, .setLimit, .setParameter, .putPolicy, .deletePolicy,
             .deleteExchange, .deleteQueue, .bind, .unbind, .connectionClosed,
-            .registerNode, .replaceStore, .nodeIncarnation, .nodeLost, .raiseFeatureLevel:
+            .registerNode, .replaceDirectory, .nodeIncarnation, .nodeLost, .raiseFeatureLevel:
             true
         }
     }

@@ -88,7 +88,7 @@ extension TopologyState {
         case .unbind(let binding): unbind(binding, &changes)
         case .connectionClosed(let owner): connectionClosed(owner, &changes)
         case .registerNode(let record): registerNode(record, &changes)
-        case .replaceStore(let node, let old, let new): replaceStore(of: node, old, by: new, &changes)
+        case .replaceDirectory(let node, let old, let new): replaceDirectory(of: node, old, by: new, &changes)
         case .admitNode(let record): admitNode(record, &changes)
         case .forgetNode(let node, let directoryID): forgetNode(node, directoryID, &changes)
         case .setQueueMembers(let id, let members, let leader):
@@ -100,7 +100,7 @@ extension TopologyState {
         case .nodeIncarnation(let node, let incarnation): recordIncarnation(node, incarnation, &changes)
         case .nodeLost(let node, let incarnation): nodeLost(node, incarnation, &changes)
         case .raiseFeatureLevel(let level): raiseFeatureLevel(to: level, &changes)
-        case .storeLeft(let directoryID, let queues): storeLeft(directoryID, queues, &changes)
+        case .directoryLeft(let directoryID, let queues): directoryLeft(directoryID, queues, &changes)
         case .storesReached(let marks): recordHighWaterMarks(marks)
         case .setZone(let node, let zone): setZone(of: node, zone, &changes)
         case .appendToSpool(let id, let offset, let chunk): append(chunk, at: Int(offset), toSpool: id)

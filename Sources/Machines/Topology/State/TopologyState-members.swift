@@ -44,7 +44,7 @@ extension TopologyState {
     }
 
     mutating func forgetNode(
-        _ node: NodeID, _ directoryID: StoreID, _ changes: inout [TopologyChange]
+        _ node: NodeID, _ directoryID: DirectoryID, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
         let directoryRecords = dataDirectories[node] ?? [DirectoryRecord(directoryID: directoryID, since: 0)]
         guard let current = directoryRecords.last, !current.isGone else { return .done }

@@ -93,8 +93,8 @@ extension TopologyState {
 
     /// Replaces a lost data directory with an empty one, or the empty one with the original that has returned. If the
     /// node is not registered yet, `old` is recorded as its first directory.
-    mutating func replaceStore(
-        of node: NodeID, _ old: StoreID, by new: StoreID, _ changes: inout [TopologyChange]
+    mutating func replaceDirectory(
+        of node: NodeID, _ old: DirectoryID, by new: DirectoryID, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
         let directoryRecords = dataDirectories[node] ?? [DirectoryRecord(directoryID: old, since: 0)]
         guard let current = directoryRecords.last?.directoryID, current != new else { return .done }
@@ -113,13 +113,13 @@ extension TopologyState {
         dataDirectories[node] = directoryRecords + [DirectoryRecord(directoryID: new, since: lastID)]
         nodes[node]?.directoryID = new
         recordReplacement(of: old, by: new, at: node)
-        changes.append(.storeReplaced(node, by: new))
+        changes.append(.directoryReplaced(node, by: new))
         return .done
     }
 
     /// Whether a directory that no queue needs may rejoin. This happens only while the metadata group depends on it,
     /// when its node has no other directory to use. A directory declared permanently lost never rejoins.
-    private func mayRejoin(_ directoryID: StoreID, _ directoryRecords: [DirectoryRecord]) -> Bool {
+    private func mayRejoin(_ directoryID: DirectoryID, _ directoryRecords: [DirectoryRecord]) -> Bool {
         guard rules.tracksReplacedDirectories,
             let last = directoryRecords.lastIndex(where: { $0.directoryID == directoryID })
         else { return false }

@@ -44,7 +44,7 @@ struct TopologyState: Sendable {
     var requests: [NodeID: AppliedRequests] = [:]
     var highWaterMarks: [NodeID: LogHighWaterMark] = [:]
     /// Replaced data directories that may rejoin, with the queues that may depend on them. No set is empty.
-    var replaced: [StoreID: TreeSet<UInt64>] = [:]
+    var replaced: [DirectoryID: TreeSet<UInt64>] = [:]
     var queueKeys: TreeDictionary<UInt64, QueueKey> = [:]
     /// The IDs of each node's transient queues, which are deleted when the node restarts, is lost or is removed.
     var transients: [NodeID: TreeSet<UInt64>] = [:]

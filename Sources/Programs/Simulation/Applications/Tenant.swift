@@ -61,7 +61,8 @@ final class Tenant {
     func observe(_ changes: [TopologyChange], in topology: Topology) {
         for case .queueCreated(let queue) in changes where queue.vhost == Self.vhost {
             machines[queue.group] = QueueMachine()
-            machines[queue.group]?.planted.activeBug = simulation.plant?.deadLetterBug
+            machines[queue.group]?.planted.activeBug =
+                simulation.plant?.isInDeadLetters == true ? simulation.plant : nil
         }
         for group in topology.spools.queues where !topology.spools.orphans(of: group).isEmpty {
             if replayedQueues.insert(group).inserted { simulation.coverage.add(.orphanedSpool) }

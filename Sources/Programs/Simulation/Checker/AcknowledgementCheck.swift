@@ -80,7 +80,7 @@ final class AcknowledgementCheck: RaftCheck {
     private(set) var highest: [ReplicaTerm: LogIndex] = [:]
     /// The restarted peers that each shard of each node has met since its last observed tick.
     private var restarts: [NodeID: [Int: [PeerIdentity]]] = [:]
-    private(set) var disks: [StoreID: DiskLog] = [:]
+    private(set) var disks: [DirectoryID: DiskLog] = [:]
 
     func recovered(_ directory: RecoveredDirectory) { disks[directory.directoryID] = DiskLog(directory) }
 
@@ -107,7 +107,7 @@ final class AcknowledgementCheck: RaftCheck {
         if !records.isEmpty { disks[process.shard.directoryID]?.stage(records, ticket: output.ticket) }
     }
 
-    func synced(_ ticket: UInt64, on directoryID: StoreID) { disks[directoryID]?.synced(ticket) }
+    func synced(_ ticket: UInt64, on directoryID: DirectoryID) { disks[directoryID]?.synced(ticket) }
 
     /// Whether the entry that the replica has at `index` is on its disk, by itself or covered by a snapshot.
     func isOnDisk(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) -> Bool {

@@ -114,5 +114,7 @@ final class ElectionSafetyCheck: RaftCheck {
         for key in candidacies.keys where key.group == group && key.instance == instance { candidacies[key] = nil }
     }
 
-    func forgetVotes(on stores: [StoreID]) { votes = votes.filter { !stores.contains($0.key.instance.directoryID) } }
+    func forgetVotes(on directories: [DirectoryID]) {
+        votes = votes.filter { !directories.contains($0.key.instance.directoryID) }
+    }
 }

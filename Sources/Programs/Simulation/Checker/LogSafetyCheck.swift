@@ -146,8 +146,8 @@ final class LogSafetyCheck: RaftCheck {
 
     /// Rewinds the checker to the surviving logs. All processes are down, and the data directories `stores` are lost.
     /// Only data that no surviving disk holds may be gone.
-    func lostMajority(_ stores: [StoreID], _ surviving: SurvivingReplicas) {
-        checker.membership.lost(stores)
+    func lostMajority(_ directories: [DirectoryID], _ surviving: SurvivingReplicas) {
+        checker.membership.lost(directories)
         cluster.operatorChecks.recovered = surviving
         let brokenGroups = committed.keys.sorted().filter { surviving.isBroken($0) }
         for group in brokenGroups { rewind(group, to: surviving.count(of: committed[group] ?? [], in: group)) }

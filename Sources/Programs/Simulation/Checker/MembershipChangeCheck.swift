@@ -7,7 +7,7 @@ import Topology
 /// no replica is given up while its group needs it.
 final class MembershipChangeCheck: RaftCheck {
     private(set) var configurations: [GroupID: [GroupConfiguration]] = [:]
-    private(set) var lostDirectories: Set<StoreID> = []
+    private(set) var lostDirectories: Set<DirectoryID> = []
 
     func checkConfigurations(_ process: SimulatedProcess, _ state: ReplicaState, from before: ReplicaState?) {
         guard
@@ -113,8 +113,8 @@ final class MembershipChangeCheck: RaftCheck {
         }
     }
 
-    func lost(_ stores: [StoreID]) {
-        lostDirectories.formUnion(stores)
+    func lost(_ directories: [DirectoryID]) {
+        lostDirectories.formUnion(directories)
         for group in configurations.keys { configurations[group] = configurations[group]?.map { demotingLost($0) } }
     }
 
@@ -151,7 +151,7 @@ final class MembershipChangeCheck: RaftCheck {
     }
 
     /// Checks that no group needs a data directory that is permanently refused.
-    func checkRetirement(of directoryID: StoreID, at node: NodeID) {
+    func checkRetirement(of directoryID: DirectoryID, at node: NodeID) {
         for group in cluster.expectedGroups {
             guard let member = configurations[group]?.last?.descriptor.member(node), member.directoryID == directoryID,
                 member.role == .voter
@@ -163,7 +163,7 @@ final class MembershipChangeCheck: RaftCheck {
         }
     }
 
-    private func hasAllCommitted(_ directoryID: StoreID, _ group: GroupID) -> Bool {
+    private func hasAllCommitted(_ directoryID: DirectoryID, _ group: GroupID) -> Bool {
         guard let committed = checker.committed[group], let last = committed.last else { return true }
         return checker.acknowledgements.disks[directoryID]?.has(group, LogIndex(UInt64(committed.count)), of: last.term)
             ?? false

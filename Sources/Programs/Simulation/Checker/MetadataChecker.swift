@@ -8,11 +8,11 @@ final class MetadataChecker: SimulationComponent {
     unowned let simulation: Simulation
     private(set) var topology = Topology()
     private var appliedRequests: [TopologyRequestID: LogIndex] = [:]
-    private var everUnmounted: Set<StoreID> = []
+    private var everUnmounted: Set<DirectoryID> = []
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    func unmounted(_ directoryID: StoreID) { everUnmounted.insert(directoryID) }
+    func unmounted(_ directoryID: DirectoryID) { everUnmounted.insert(directoryID) }
 
     /// Rebuilds the topology from the entries that have survived the loss of a majority.
     func rewind(to entries: ArraySlice<Entry>) {
@@ -31,7 +31,7 @@ final class MetadataChecker: SimulationComponent {
             if hasChanged && !topology.hasReachedFloor {
                 fail(Releases.floorInvariant, "\(entry.index) changes the metadata")
             }
-            for case .storeReplaced(let node, let directoryID) in applied.changes {
+            for case .directoryReplaced(let node, let directoryID) in applied.changes {
                 checkReplacement(of: node, by: directoryID)
                 directories.directoryReplaced(of: node)
             }
@@ -79,7 +79,7 @@ final class MetadataChecker: SimulationComponent {
     }
 
     /// Checks that the metadata replaces a node's data directory only if that was lost or unmounted.
-    private func checkReplacement(of node: NodeID, by directoryID: StoreID) {
+    private func checkReplacement(of node: NodeID, by directoryID: DirectoryID) {
         guard let previous = topology.dataDirectories(of: node).dropLast().last?.directoryID, !previous.isAwaited,
             !directoryID.isAwaited,
             !everUnmounted.contains(previous)

@@ -48,7 +48,7 @@ final class QueueChecker: SimulationComponent {
             ?? QueueModel(group, getsDeadLetters: QueueProfile.getsDeadLetters(topology.queue(group: group)?.name))
         let getsDeadLetters = model.getsDeadLetters
         if getsDeadLetters { deadLetters.targets.insert(group) }
-        model.machine.planted.activeBug = plant?.workQueueBug
+        model.machine.planted.activeBug = plant?.needsWorkQueues == true ? plant : nil
         if simulation.options.hasSingleMessages && model.applied == .zero { prepareForJobs(&model) }
         takeovers.check(entry, model, in: simulation)
         model.apply(entry) { message($0, in: group, getsDeadLetters: getsDeadLetters) }

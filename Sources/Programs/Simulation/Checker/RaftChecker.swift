@@ -6,7 +6,7 @@ import Replication
 
 /// One lifetime of a replica in a data directory. Its votes and acknowledgements do not bind a successor.
 struct ReplicaInstance: Hashable {
-    var directoryID: StoreID
+    var directoryID: DirectoryID
     /// See `QueueReplica.since`.
     var since: UInt64
 }
@@ -22,7 +22,7 @@ struct ReplicaTerm: Hashable {
 }
 
 struct StoredReplica: Hashable {
-    var directoryID: StoreID
+    var directoryID: DirectoryID
     var group: GroupID
 
     func hash(into hasher: inout Hasher) { hasher.combine(directoryID.low ^ group.rawValue) }
@@ -69,7 +69,7 @@ final class RaftChecker: SimulationComponent {
         instance(of: group, on: process.shard.directoryID)
     }
 
-    func instance(of group: GroupID, on directoryID: StoreID) -> ReplicaInstance {
+    func instance(of group: GroupID, on directoryID: DirectoryID) -> ReplicaInstance {
         let since = instances[StoredReplica(directoryID: directoryID, group: group)] ?? 0
         return ReplicaInstance(directoryID: directoryID, since: since)
     }
@@ -148,7 +148,9 @@ final class RaftChecker: SimulationComponent {
             let before = seen.updateValue(state, forKey: replica)
             guard state != before else { continue }
             logSafety.checkStateChange(process, state, from: before)
-            if let violation = shard.inspector.checkInvariants(of: group) ?? shard.queues.checkInvariants(of: group) {
+            if let violation = shard.inspector.checkInvariants(of: group)
+                ?? shard.queues.monitor.checkInvariants(of: group)
+            {
                 fail("internal state", "\(process.node), \(group): \(violation)")
             }
         }
@@ -221,7 +223,7 @@ final class RaftChecker: SimulationComponent {
         if process.state(of: item.group) != nil { recovery.noteTerm(revealedTerm, of: replica) }
     }
 
-    func synced(_ ticket: UInt64, on directoryID: StoreID) {
+    func synced(_ ticket: UInt64, on directoryID: DirectoryID) {
         acknowledgements.synced(ticket, on: directoryID)
         removedReplicas.synced(ticket, on: directoryID, at: now)
     }
@@ -244,13 +246,13 @@ final class RaftChecker: SimulationComponent {
         recovery.checkPromises(of: node, recoveredDirectory)
     }
 
-    func hasVotedOrAcknowledged(_ directoryID: StoreID) -> Bool {
+    func hasVotedOrAcknowledged(_ directoryID: DirectoryID) -> Bool {
         acknowledgements.highest.keys.contains { $0.group == .topology && $0.instance.directoryID == directoryID }
             || electionSafety.votes.keys.contains { $0.group == .topology && $0.instance.directoryID == directoryID }
     }
 
     /// Records that directories were rolled back without a witness, so the cluster continues from the surviving logs.
-    func restored(_ directories: [StoreID], _ surviving: SurvivingReplicas) {
+    func restored(_ directories: [DirectoryID], _ surviving: SurvivingReplicas) {
         for directoryID in directories { recovery.forgetPromises(of: directoryID) }
         electionSafety.forgetVotes(on: directories)
         logSafety.lostMajority([], surviving)

@@ -15,7 +15,7 @@ final class RecoveryCheck: RaftCheck {
     }
 
     private var promises: [StoredReplica: Promise] = [:]
-    private(set) var rolledBack: Set<StoreID> = []
+    private(set) var rolledBack: Set<DirectoryID> = []
     /// The incarnation and start time of each node's newest process that has had a peer link.
     private var linkedProcesses: [NodeID: (incarnation: Incarnation, since: Instant)] = [:]
 
@@ -37,21 +37,23 @@ final class RecoveryCheck: RaftCheck {
         promises[replica]?.acknowledged = .zero
     }
 
-    func noteRollback(_ directoryID: StoreID?) { if let directoryID { rolledBack.insert(directoryID) } }
+    func noteRollback(_ directoryID: DirectoryID?) { if let directoryID { rolledBack.insert(directoryID) } }
 
     /// Acknowledgements from before a rollback are void, but those from now on are binding.
     func accept(_ process: SimulatedProcess) {
         if rolledBack.remove(process.shard.directoryID) != nil { forgetPromises(of: process.shard.directoryID) }
     }
 
-    func lost(_ directoryID: StoreID) {
+    func lost(_ directoryID: DirectoryID) {
         rolledBack.remove(directoryID)
         forgetPromises(of: directoryID)
     }
 
     func forget(_ replica: StoredReplica) { promises[replica] = nil }
 
-    func forgetPromises(of directoryID: StoreID) { promises = promises.filter { $0.key.directoryID != directoryID } }
+    func forgetPromises(of directoryID: DirectoryID) {
+        promises = promises.filter { $0.key.directoryID != directoryID }
+    }
 
     /// Checks that every recovered replica may vote, unless the disk was damaged or rolled back.
     func restored(_ process: SimulatedProcess) {

@@ -25,7 +25,7 @@ struct RemovedReplicas {
         return removal.durableAt.map { now - $0 < .milliseconds(1) } ?? true ? removal.instance : nil
     }
 
-    mutating func synced(_ ticket: UInt64, on directoryID: StoreID, at now: Instant) {
+    mutating func synced(_ ticket: UInt64, on directoryID: DirectoryID, at now: Instant) {
         for replica in unsyncedRemovals where replica.directoryID == directoryID {
             let removalTicket = removals[replica]?.ticket ?? 0
             let isOfShard =
@@ -37,7 +37,7 @@ struct RemovedReplicas {
     }
 
     /// Forgets a data directory's removals, because the unsent messages died with its process.
-    mutating func restarted(on directoryID: StoreID) {
+    mutating func restarted(on directoryID: DirectoryID) {
         removals = removals.filter { $0.key.directoryID != directoryID }
         unsyncedRemovals.removeAll { $0.directoryID == directoryID }
     }

@@ -26,7 +26,7 @@ final class ShardEventCheck: RaftCheck {
             simulation.trace.log("\(process.node) repaired \(index) of \(group)")
             simulation.totals.repairs += 1
             simulation.coverage.add(.repairedEntry)
-        case .foreignStore(let node, let directoryID):
+        case .foreignDirectory(let node, let directoryID):
             // A replaced data directory may still have a peer link, and be reinstated in the same tick.
             let directoryHistory = process.shard.topology.dataDirectories(of: node)
             if directoryHistory.last?.directoryID == directoryID
@@ -34,7 +34,7 @@ final class ShardEventCheck: RaftCheck {
             {
                 fail("formation", "\(process.node) does not recognize the data directory of \(node)")
             }
-        case .storeReplaced(let node, let directoryID):
+        case .directoryReplaced(let node, let directoryID):
             simulation.trace.log("\(process.node) knows \(node) with \(directoryID)")
         case .wentBack(let node, let directoryID):
             simulation.trace.log("\(process.node) detects that \(node) lost writes on \(directoryID)")

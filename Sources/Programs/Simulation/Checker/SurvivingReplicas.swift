@@ -24,11 +24,11 @@ struct SurvivingReplicas {
     /// Whether every node runs on an older copy, and no disk is lost.
     private let isRestoredCluster: Bool
 
-    init(_ stores: [(node: NodeID, contents: DirectoryContents)], lost: Set<NodeID>, hasOlderCopy: Bool = false) {
+    init(_ directories: [(node: NodeID, contents: DirectoryContents)], lost: Set<NodeID>, hasOlderCopy: Bool = false) {
         self.hasOlderCopy = hasOlderCopy
         isRestoredCluster = hasOlderCopy && lost.isEmpty
-        survivors = stores.map(\.node)
-        for (node, contents) in stores {
+        survivors = directories.map(\.node)
+        for (node, contents) in directories {
             for group in contents.groups.map(\.recovered) {
                 groups[group.group, default: []].append(group)
                 for entry in group.retained + group.entries {

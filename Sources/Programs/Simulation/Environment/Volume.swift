@@ -8,7 +8,7 @@ struct Volume {
     var disk = VirtualDisk()
     var atlas = FaultAtlas()  // Where the log's frames are on the disk, and which of them are damaged.
     /// The ID of the data directory; nil before the first start.
-    var directoryID: StoreID?
+    var directoryID: DirectoryID?
     var incarnation = Incarnation(0)
     var wasDamaged = false
     var hasLostRecords = false

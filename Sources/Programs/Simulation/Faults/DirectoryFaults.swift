@@ -19,7 +19,7 @@ final class DirectoryFaults: SimulationComponent {
     var copies: [NodeID: OldCopy] = [:]
     /// The nodes that run on a rolled-back disk and have not been refused or admitted since.
     var undetectedRollbacks: Set<NodeID> = []
-    var rolledBack: Set<StoreID> = []
+    var rolledBack: Set<DirectoryID> = []
     /// The node whose unmounted disk must return, because another node's disk was lost meanwhile.
     private var nodeAwaitingDiskReturn: NodeID?
     /// The only node that saw a restored directory's later writes, after the other nodes have continued without it.
@@ -128,13 +128,13 @@ final class DirectoryFaults: SimulationComponent {
     }
 
     /// Whether the disk of `lost` may be destroyed while the directory `directoryID` of `node` is unmounted.
-    private func mayLose(_ lost: NodeID, _ node: NodeID, on directoryID: StoreID) -> Bool {
+    private func mayLose(_ lost: NodeID, _ node: NodeID, on directoryID: DirectoryID) -> Bool {
         hasFaults && isSettled && lost != node && unmounted[node]?.directoryID == directoryID
             && isMajorityLeft(without: lost, node, on: directoryID)
     }
 
     /// Whether every group has a majority without the disk of `lost`, once `node` has mounted `directoryID` again.
-    private func isMajorityLeft(without lost: NodeID, _ node: NodeID, on directoryID: StoreID) -> Bool {
+    private func isMajorityLeft(without lost: NodeID, _ node: NodeID, on directoryID: DirectoryID) -> Bool {
         let remainingProcesses = processes.filter { $0.node != lost }
         return cluster.expectedGroups.allSatisfy { group in
             // The newest configuration may be truncated, so the previous one counts too. The lost node may also have
@@ -188,7 +188,7 @@ final class DirectoryFaults: SimulationComponent {
         simulation.raftChecker.membership.checkRetirement(of: process.shard.directoryID, at: node)
         simulation.crash(node, isPowerLoss: false)
         simulation.trace.note(node, "given up", 0, 0)
-        simulation.coverage.add(.retiredStore)
+        simulation.coverage.add(.retiredDirectory)
         simulation.discardDisk(of: node, for: unmounted.removeValue(forKey: node) ?? Volume())
         restart(node)
     }

@@ -65,7 +65,7 @@ struct MajorityLoss: SimulationComponent {
         guard surviving.canRecover(.topology) else { return }
         simulation.trace.note(survivors[0], "majority lost", UInt64(lost.count), 0)
         simulation.coverage.add(.majorityLoss)
-        let lostStores = lost.sorted().compactMap { simulation.volume(of: $0).directoryID }
+        let lostDirectories = lost.sorted().compactMap { simulation.volume(of: $0).directoryID }
         for node in lost.sorted() {
             directories.replaceDisk(of: node)
             simulation.nodesKeptDown.insert(node)
@@ -73,7 +73,7 @@ struct MajorityLoss: SimulationComponent {
         }
         let order = ForcedRecovery.lost(lost)
         for node in survivors.sorted() { recover(node, by: order) }
-        simulation.raftChecker.logSafety.lostMajority(lostStores, surviving)
+        simulation.raftChecker.logSafety.lostMajority(lostDirectories, surviving)
         simulation.rounds.restart()
         queueChecker.abandoned.formUnion(
             topology.groups.filter { !$0.isTransient && !survives($0, of: surviving) }.map(\.group))

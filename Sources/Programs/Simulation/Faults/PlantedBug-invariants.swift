@@ -1,3 +1,5 @@
+import Primitives
+
 extension PlantedBug {
     /// The invariant that this bug violates, by the name that its check reports.
     package var invariant: String {
@@ -61,9 +63,9 @@ extension PlantedBug {
         case .readersKeptWaiting: "consumer progress"
         case .shovelRepeatStored, .shovelForgetsPosition: "links move once"
         case .refusedMessageOvertaken, .oldShovelConsumerKept: "links keep order"
-        case .shovelIgnoresRefusal, .shovelDropsRedelivery, .federationUnbindsEarly: "links lose nothing"
+        case .shovelIgnoresRefusal, .shovelAnchorAcknowledged, .federationUnbindsEarly: "links lose nothing"
         case .pubackBeforeStore: "MQTT loses nothing"
-        case .packetIDsForgotten: "MQTT QoS 2"
+        case .packetIdsForgotten: "MQTT QoS 2"
         case .pubrelBeforeStore: "MQTT QoS 2"
         case .deliveriesRenumbered: "MQTT packet identifiers"
         case .willsLostWithNode: "MQTT wills"
@@ -91,7 +93,7 @@ extension PlantedBug {
         case .healedDuringPartition: "no healing in a partition"
         case .missedEventsSkipped: "zone loss"
         case .learnerLogIgnored: "leader completeness"
-        case .queueIDsReused: OperatorChecks.uniqueIDs
+        case .queueIdsReused: OperatorChecks.uniqueIDs
         case .emptyReplicaCounted: OperatorChecks.trueTolerance
         case .alarmedNodeChosen, .alarmsKeptOnMainLoop: OperatorChecks.placement
         case .leaderGuessed: LastingCuts.invariant

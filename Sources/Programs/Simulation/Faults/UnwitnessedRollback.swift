@@ -58,9 +58,9 @@ struct UnwitnessedRollback: SimulationComponent {
         directories.rolledBack.insert(directoryID)
         directories.strandedWitness = roles.witness
         simulation.nodesKeptDown.insert(roles.witness)
-        let stores = [(node: roles.restored, contents: restored), (node: roles.absent, contents: absent)]
+        let directories = [(node: roles.restored, contents: restored), (node: roles.absent, contents: absent)]
         simulation.raftChecker.restored(
-            [directoryID], SurvivingReplicas(stores, lost: [roles.witness], hasOlderCopy: true))
+            [directoryID], SurvivingReplicas(directories, lost: [roles.witness], hasOlderCopy: true))
         simulation.rounds.restart()
         let committed = simulation.raftChecker.committed[.topology]?.count ?? 0
         simulation.wait(for: .seconds(15)) {
@@ -83,7 +83,8 @@ struct UnwitnessedRollback: SimulationComponent {
     }
 
     /// Whether the witness has recorded later writes to the directory than the copy holds.
-    private func hasEvidence(_ witness: NodeID, against copy: DirectoryFaults.OldCopy, of directoryID: StoreID) -> Bool
+    private func hasEvidence(_ witness: NodeID, against copy: DirectoryFaults.OldCopy, of directoryID: DirectoryID)
+        -> Bool
     {
         // With this bug, nodes do not exchange the lists of their directories' starts, so no evidence is recorded.
         if plant == .historiesMerged { return true }

@@ -79,7 +79,7 @@ final class LinkChecker {
         }
         // The reference machine needs the planted bug too, so that the checks see what the replicas store.
         if let plant = simulation.plant, plant.needsShovels {
-            queue.machine.planted.activeBug = plant.queueBug(of: NodeID(1))
+            queue.machine.planted.activeBug = plant
         }
         var effects: [QueueEffect] = []
         let storedBefore = queue.stored.count

@@ -65,7 +65,7 @@ final class LinkWorkload {
             let supervisor = LinkSupervisor(
                 on: process.broker.loop, dialer: SimulatedDialer(process, self),
                 adapters: LocalAdapters(amqp091: ClientConnection.self, amqp10: AMQP10Connection.self))
-            supervisor.context.planted.activeBug = simulation.plant?.transferBug
+            supervisor.context.planted.activeBug = simulation.plant
         }
         for route in routes {
             let methods = declarations(for: route, in: topology)

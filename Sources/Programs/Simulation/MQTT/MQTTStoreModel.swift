@@ -20,7 +20,7 @@ final class MQTTStoreModel {
         }
         var machine = machines.removeValue(forKey: group) ?? MQTTStoreMachine()
         var effects: [MQTTStoreEffect] = []
-        machine.planted.activeBug = simulation.plant?.mqttBug
+        machine.planted.activeBug = simulation.plant
         machine.apply(entry, into: &effects)
         if machine.faults > 0 { simulation.fail("MQTT store", "\(entry.index) of \(group) is malformed") }
         if simulation.mqtt?.checker.isEnabled == true {

@@ -1,6 +1,7 @@
 import Gateway
 import GatewayHost
 import Logging
+import Loops
 import MQTTServer
 import MQTTStore
 import Primitives
@@ -41,7 +42,8 @@ final class SimulatedBroker {
         let hasMQTT = process.simulation.mqtt != nil || configuration.mqtt.hasListener
         configuration.mqtt.isMaxSessionExpirySet = process.simulation.options.scenario != .mqttAbandoned
         let gateways = GatewayLoops(
-            node: self, configuration: configuration, bridge: hasMQTT ? MQTTRouter.self : nil, main: executors[0], others: Array(executors.dropFirst()),
+            node: self, configuration: configuration, bridge: hasMQTT ? MQTTRouter.self : nil, main: executors[0],
+            others: Array(executors.dropFirst()),
             logger: Logger(label: "broker", factory: { _ in SwiftLogNoOpLogHandler() }), seed: random.next(),
             now: process.now)
         let record = NodeRecord(
@@ -49,7 +51,7 @@ final class SimulatedBroker {
             managementAddress: "")
         let guest = UserRecord(name: "guest", passwordHash: PasswordHash(password: "guest", salt: 1))
         wiring = NodeWiring(self, gateways: gateways, record: record, defaults: TopologyBootstrap(user: guest))
-        loop.planted.activeBug = process.simulation.plant?.brokerBug
+        loop.planted.activeBug = process.simulation.plant
         wiring.requests.planted = loop.planted
     }
 
@@ -92,11 +94,12 @@ final class SimulatedBroker {
         process.answer(host) { [unowned self] in imageRequests[request(host.queues)] = answer }
     }
 
-    func plant(_ bug: MQTTBug) {
-        for loop in loops { (loop.bridge as? MQTTRouter)?.planted.activeBug = bug }
+    func plant(_ bug: PlantedBug) {
+        for loop in loops {
+            loop.planted.activeBug = bug
+            if bug.needsMQTT { (loop.bridge as? MQTTRouter)?.planted.activeBug = bug }
+        }
     }
-
-    func plant(_ bug: BrokerBug) { for loop in loops { loop.planted.activeBug = bug } }
 }
 
 extension SimulatedBroker: NodeDelegate {

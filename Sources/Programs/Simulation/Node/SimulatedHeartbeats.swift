@@ -101,7 +101,7 @@ extension SimulatedProcess {
 
     /// Ends the handshake of an accepted connection, and returns whether the connection is open.
     private func open(_ stream: HeartbeatStream, from peer: NodeID) -> Bool {
-        heartbeats.order.planted.activeBug = simulation.plant?.linkBug
+        heartbeats.order.planted.activeBug = simulation.plant
         guard heartbeats.order.open(stream.number, with: peer) else {
             simulation.coverage.add(.lateHandshake)
             stream.isClosed = true

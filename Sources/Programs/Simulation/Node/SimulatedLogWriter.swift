@@ -34,8 +34,8 @@ final class SimulatedLogWriter {
         disk = log.disk
         lastFrame = log.lastFrame
         input = LogWriterInput(log.configuration)
-        var planted = BugSwitch<LogBug>()
-        planted.activeBug = simulation.plant?.logBug
+        var planted = BugSwitch()
+        planted.activeBug = simulation.plant
         core = LogWriterCore(
             log: log, relocationRate: simulation.plan.load.limits.relocationRate, scrubInterval: .seconds(3),
             planted: planted)

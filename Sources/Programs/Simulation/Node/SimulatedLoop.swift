@@ -1,4 +1,5 @@
 import Gateway
+import Loops
 import Primitives
 
 /// An event loop of a simulated process. Its tasks run in order after a random delay, while its clients' bytes are

@@ -162,7 +162,7 @@ extension SimulatedProcess: PeerTransport {
     func address(of peer: NodeID) -> PeerAddress? { Self.address(of: peer) }
     func liveness(of peer: NodeID) -> LivenessStatus { liveness.status(of: peer) }
     func silence(of peer: NodeID) -> Interval { liveness.silence(of: peer, now: now) }
-    func frames(of directoryID: StoreID) -> [ProcessLogPosition] { heartbeats.witness.frames(of: directoryID) }
+    func frames(of directoryID: DirectoryID) -> [ProcessLogPosition] { heartbeats.witness.frames(of: directoryID) }
     func isRolledBack(_ process: PeerIdentity) -> Bool { heartbeats.witness.isRolledBack(process) }
 
     func lastHeartbeat(of peer: NodeID) -> Heartbeat? {

@@ -41,7 +41,7 @@ final class SimulatedProcess {
     var bootstrap: Bytes
     var peerLinks: [NodeID: VirtualPeerLink] = [:]
     var lastLinkedProcess: [NodeID: PeerIdentity] = [:]
-    var refused: [StoreID: Incarnation] = [:]
+    var refused: [DirectoryID: Incarnation] = [:]
     /// Whether the process is about to be replaced, and opens no more peer links.
     var isEnding = false
     var heartbeats = SimulatedHeartbeats()
@@ -105,7 +105,7 @@ final class SimulatedProcess {
         simulation.memories[node] = memory
         let origin = recovered.isFresh ? .original : volume.origin
         let directory = DirectoryInfo(on: disk, origin: origin, memory: memory, isTrusted: volume.isTrusted)
-        if let bug = simulation.plant?.shardBug { shard.plant(bug) }
+        if let bug = simulation.plant { shard.plant(bug) }
         driver = NodeDriver(shard, directory: directory, shell: self)
         driver.peerLogPositionsInterval = simulation.plan.load.peerLogPositionsInterval
         broker = SimulatedBroker(self, seed: self.random.next())
@@ -217,15 +217,16 @@ final class SimulatedProcess {
         if simulation.options.seed.isMultiple(of: 3) { shard.mqttStores?.workLimit = 16 }
         if shard.clock.usesLocalClock { simulation.clocks.trustClock(of: node) }
         guard let plant = simulation.plant else { return }
-        if let bug = plant.raftBug { shard.plant(bug) }
-        if let bug = plant.queueBug(of: node) { shard.queues.plant(bug) }
-        if let bug = plant.queueHostBug { shard.queues.plant(bug) }
-        if let bug = plant.streamBug { shard.queues.streams.planted.activeBug = bug }
-        if let bug = plant.shardBug { shard.plant(bug) }
-        if let bug = plant.brokerBug { broker.plant(bug) }
-        guard let bug = plant.mqttBug else { return }
-        shard.mqttStores?.planted.activeBug = bug
-        broker.plant(bug)
+        var salted = BugSwitch()
+        (salted.activeBug, salted.salt) = (plant, UInt8(node.rawValue))
+        // This expands dormant queues, which other bugs must not do.
+        if plant.isInQueueMachine { shard.queues.plantInMachines(salted) }
+        shard.plantInReplicas(plant)
+        shard.plant(plant)
+        shard.queues.plant(plant)
+        shard.queues.streams.planted.activeBug = plant
+        shard.mqttStores?.planted.activeBug = plant
+        broker.plant(plant)
     }
 
     func inspect(_ output: ShardOutput, of shard: Shard) {
@@ -297,7 +298,7 @@ extension SimulatedProcess: NodeShell {
         }
     }
 
-    func save(_ peerLogPositions: [StoreID: ProcessLogPosition]) {
+    func save(_ peerLogPositions: [DirectoryID: ProcessLogPosition]) {
         runFileJob { [unowned self] in
             if (try? PeerLogPositions.write(peerLogPositions, to: disk)) == nil {
                 simulation.coverage.add(.unsavedStores)

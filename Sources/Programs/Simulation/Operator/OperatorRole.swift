@@ -17,7 +17,7 @@ enum OperatorRole {
 extension PlantedBug {
     var operatorRole: OperatorRole? {
         switch self {
-        case .learnerLogIgnored, .queueIDsReused: .olderCopies
+        case .learnerLogIgnored, .queueIdsReused: .olderCopies
         case .emptyReplicaCounted, .alarmedNodeChosen, .alarmsKeptOnMainLoop: .membership
         default: nil
         }

@@ -85,7 +85,8 @@ final class RunbookOperator: SimulationComponent {
     private func awaitHealthyCluster() -> Bool {
         wait("the cluster is whole") {
             topology.members.count == simulation.size && health.canSpare([]) && health.missingVoter == nil
-                && topology.groups.allSatisfy { $0.membership?.isSettled ?? true } && topology.returningStores.isEmpty
+                && topology.groups.allSatisfy { $0.membership?.isSettled ?? true }
+                && topology.returningDirectories.isEmpty
                 && OperatorChecks.reliableNodes(in: simulation).count == simulation.size
         }
     }
@@ -262,7 +263,7 @@ final class RunbookOperator: SimulationComponent {
             simulation.advance(to: now + Self.step)
             guard simulation.failure == nil else { return false }
         }
-        var stores: [(node: NodeID, contents: DirectoryContents)] = []
+        var directories: [(node: NodeID, contents: DirectoryContents)] = []
         for (node, copy) in copies.sorted(by: { $0.key < $1.key }) {
             let volume = copy.snapshot(&random)
             simulation.discardDisk(of: node, for: volume)
@@ -271,11 +272,11 @@ final class RunbookOperator: SimulationComponent {
                 fail("recovery", "the copy of \(node) cannot be read")
                 return false
             }
-            stores.append((node, contents))
+            directories.append((node, contents))
             simulation.trace.note(node, "recovered from a copy", 0, 0)
         }
         simulation.raftChecker.restored(
-            stores.map(\.contents.directoryID), SurvivingReplicas(stores, lost: [], hasOlderCopy: true))
+            directories.map(\.contents.directoryID), SurvivingReplicas(directories, lost: [], hasOlderCopy: true))
         simulation.rounds.restart()
         simulation.nodesKeptDown = []
         return simulation.failure == nil

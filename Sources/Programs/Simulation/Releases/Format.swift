@@ -59,7 +59,7 @@ struct Format: CustomStringConvertible {
         // Entries and snapshots were checked as records.
         case .snapshot, .repairRequest, .repair, .leadershipRequest, .leadershipDenial, .leader, .leaderToLoop,
             .leaderAnnouncement, .logEndsRequest, .logEnds, .metadataRequest, .metadataAnswer, .absenceRequest,
-            .absenceAnswer, .reachableNodes, .storeHistories, .mark, .workerConnection:
+            .absenceAnswer, .reachableNodes, .startHistories, .mark, .workerConnection:
             return nil
         }
     }
@@ -93,11 +93,11 @@ struct Format: CustomStringConvertible {
         case .raiseFeatureLevel(let level): level.rawValue > 14
         case .ifUnchanged(_, let inner): isNew(inner)
         case .appendToSpools, .appendToSpool, .endSpool, .releaseLeavingMembers, .setZone, .declareQueue,
-            .declareExchange, .storeLeft, .storesReached, .admitNode, .forgetNode, .setQueueMembers,
+            .declareExchange, .directoryLeft, .storesReached, .admitNode, .forgetNode, .setQueueMembers,
             .queueMembersSettled, .bootstrap, .putVirtualHost, .deleteVirtualHost, .putUser, .deleteUser,
             .setPermissions, .clearPermissions, .setTopicPermissions, .clearTopicPermissions, .setLimit, .setParameter,
             .putPolicy, .deletePolicy, .deleteExchange, .deleteQueue, .bind, .unbind, .connectionClosed, .registerNode,
-            .replaceStore, .nodeIncarnation, .nodeLost:
+            .replaceDirectory, .nodeIncarnation, .nodeLost:
             false
         }
     }

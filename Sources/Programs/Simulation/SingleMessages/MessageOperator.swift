@@ -1,4 +1,5 @@
 import AMQP
+import Editing
 import Gateway
 import Primitives
 import QueueHost

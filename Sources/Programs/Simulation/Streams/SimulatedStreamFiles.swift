@@ -11,8 +11,8 @@ final class SimulatedStreamFiles {
 
     init(_ process: SimulatedProcess) {
         self.process = process
-        var planted = BugSwitch<StreamBug>()
-        if let bug = process.simulation.plant?.streamBug { planted.activeBug = bug }
+        var planted = BugSwitch()
+        planted.activeBug = process.simulation.plant
         store = StreamStore(disk: process.disk, policy: Self.policy(for: process.simulation.options), planted: planted)
     }
 

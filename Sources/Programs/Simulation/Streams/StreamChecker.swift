@@ -13,7 +13,7 @@ final class StreamChecker {
     private var positions: [UInt64: (group: GroupID, offset: UInt64)] = [:]
     private var newestByPublisher: [GroupID: [UInt64: UInt64]] = [:]
     /// The data directories whose stream files were damaged at some time.
-    var damagedStores: Set<StoreID> = []
+    var damagedStores: Set<DirectoryID> = []
     private var random: SeededRandom
 
     init(_ simulation: Simulation) {

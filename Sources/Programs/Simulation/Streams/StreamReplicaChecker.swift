@@ -8,7 +8,7 @@ final class StreamReplicaChecker {
     private unowned let simulation: Simulation
     private unowned let checker: StreamChecker
     /// The entries that the logs of each data directory held when its last process ended.
-    private var logs: [StoreID: [GroupID: (base: LogIndex, last: LogIndex)]] = [:]
+    private var logs: [DirectoryID: [GroupID: (base: LogIndex, last: LogIndex)]] = [:]
 
     init(_ simulation: Simulation, _ checker: StreamChecker) {
         self.simulation = simulation

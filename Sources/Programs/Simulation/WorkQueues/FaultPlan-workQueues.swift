@@ -12,7 +12,7 @@ extension FaultPlan {
         profile = groupings.map { QueueProfile.workQueue($0, &random) }
         // A mover's copies have no keys.
         hasMoves = false
-        guard options.plant?.workQueueBug != nil else { return }
+        guard options.plant?.needsWorkQueues == true else { return }
         profile = groupings.map { _ in .profileExposing(options.plant) }
     }
 }

@@ -1,4 +1,5 @@
 import AMQP
+import Editing
 import Foundation
 import Gateway
 import Hummingbird

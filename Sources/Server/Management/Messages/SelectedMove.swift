@@ -1,3 +1,4 @@
+import Editing
 import Gateway
 import GatewayHost
 import Hummingbird

@@ -46,7 +46,7 @@ extension NodeBroker {
 
     /// False if a search for queues without a leader is not worth its time.
     var mayHaveLeaderlessQueues: Bool {
-        mainShard.mayLackLeaders || topology.returningStores.contains { !$0.queues.isEmpty }
+        mainShard.mayLackLeaders || topology.returningDirectories.contains { !$0.queues.isEmpty }
             || topology.nodes.contains { mainShard.states[$0.id] != .serving }
     }
 

@@ -90,7 +90,7 @@ import Topology
         nodes.cut(two)
         nodes.advance(milliseconds: 1_000)
         #expect(!nodes[1].verifier.allowsLeader(of: queue, endingAt: short))
-        nodes.loseDisk(of: two, newStore: StoreID(high: 8, low: 2))
+        nodes.loseDisk(of: two, newStore: DirectoryID(high: 8, low: 2))
         nodes.heal(two)
         nodes.advance(milliseconds: 5_000)
         #expect(nodes[1].verifier.allowsLeader(of: queue, endingAt: short))
@@ -150,7 +150,7 @@ import Topology
         let nodes = ToyNodes.withVirtualHost()
         try #require(nodes.declareQueue() != nil)
         nodes.advance(milliseconds: 50)
-        nodes.loseDisk(of: three, newStore: StoreID(high: 8, low: 3))
+        nodes.loseDisk(of: three, newStore: DirectoryID(high: 8, low: 3))
         nodes.stalled = [three]
         nodes.heal(three)
         let process = try #require(nodes.identities[two])

@@ -12,10 +12,10 @@ import Testing
         defer { try? FileManager.default.removeItem(atPath: path) }
         let disk = try FileDisk(path: path)
         #expect(PeerLogPositions.read(from: disk).isEmpty)
-        var stores: [StoreID: ProcessLogPosition] = [:]
+        var stores: [DirectoryID: ProcessLogPosition] = [:]
         for number in UInt32(0)...3 {
             if number > 0 {
-                stores[StoreID(high: .max, low: UInt64(number))] = ProcessLogPosition(
+                stores[DirectoryID(high: .max, low: UInt64(number))] = ProcessLogPosition(
                     incarnation: Incarnation(number), frame: 70)
             }
             try PeerLogPositions.write(stores, to: disk)
@@ -24,6 +24,6 @@ import Testing
         try Data("1 2 3 4\n\nx 1 1 1\n1 2 99999999999 4\n5 6 7".utf8).write(to: URL(filePath: path + "/known-stores"))
         #expect(
             PeerLogPositions.read(from: disk)
-                == [StoreID(high: 1, low: 2): ProcessLogPosition(incarnation: Incarnation(3), frame: 4)])
+                == [DirectoryID(high: 1, low: 2): ProcessLogPosition(incarnation: Incarnation(3), frame: 4)])
     }
 }

@@ -19,7 +19,7 @@ import Topology
         return nodes
     }
 
-    private func directoryID(_ number: UInt16) -> StoreID { ToyNodes.directoryID(NodeID(number)) }
+    private func directoryID(_ number: UInt16) -> DirectoryID { ToyNodes.directoryID(NodeID(number)) }
 
     private func start(_ number: UInt32) -> NodeStart {
         NodeStart(

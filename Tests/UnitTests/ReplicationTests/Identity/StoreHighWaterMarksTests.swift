@@ -6,7 +6,7 @@ import Testing
 /// A rolled-back data directory is detected by comparing its last frame with the highest frame that it reported.
 @Suite struct HighWaterMarksTests {
     private static func peerIdentity(_ incarnation: UInt32) -> PeerIdentity {
-        PeerIdentity(node: NodeID(2), directoryID: StoreID(high: 1, low: 2), incarnation: Incarnation(incarnation))
+        PeerIdentity(node: NodeID(2), directoryID: DirectoryID(high: 1, low: 2), incarnation: Incarnation(incarnation))
     }
 
     private static func startupPosition(_ frame: UInt64) -> StartupLogPosition {
@@ -25,7 +25,8 @@ import Testing
                 HighWaterMarksTests.peerIdentity(6), positionAtStartup: HighWaterMarksTests.startupPosition(99)))
         // No rollback is assumed for an older release, which reports no frame, or for an unknown directory.
         #expect(!marks.hasRolledBack(HighWaterMarksTests.peerIdentity(6), positionAtStartup: nil))
-        let other = PeerIdentity(node: NodeID(2), directoryID: StoreID(high: 3, low: 3), incarnation: Incarnation(6))
+        let other = PeerIdentity(
+            node: NodeID(2), directoryID: DirectoryID(high: 3, low: 3), incarnation: Incarnation(6))
         #expect(!marks.hasRolledBack(other, positionAtStartup: HighWaterMarksTests.startupPosition(0)))
     }
 

@@ -6,7 +6,7 @@ import Topology
 
 /// How the metadata group handles retried requests and replaced data directories.
 @Suite struct StoreTests {
-    private static let empty = StoreID(high: 8, low: 2)
+    private static let empty = DirectoryID(high: 8, low: 2)
 
     /// All nodes registered, with a virtual host and a queue.
     private static func makeCluster() -> ToyNodes {
@@ -46,7 +46,7 @@ import Topology
         nodes.loseDisk(of: NodeID(2), newStore: StoreTests.empty)
         nodes.heal(NodeID(2))
         nodes.advance(milliseconds: 500)
-        func directoryID(_ group: GroupID) -> StoreID? {
+        func directoryID(_ group: GroupID) -> DirectoryID? {
             nodes[1].inspector.configurations(of: group).last?.descriptor.member(NodeID(2))?.directoryID
         }
         #expect(directoryID(queue) == StoreTests.empty && directoryID(.topology) == old)

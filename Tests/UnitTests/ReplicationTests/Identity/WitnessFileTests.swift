@@ -6,7 +6,7 @@ import Testing
 
 /// What a start learns from the machine's memory, and from the files `counts` and `stamp`.
 @Suite struct WitnessFileTests {
-    private let directoryID = StoreID(high: 1, low: 2)
+    private let directoryID = DirectoryID(high: 1, low: 2)
 
     private func withDisk(_ body: (FileDisk) throws -> Void) throws {
         let path = FileManager.default.temporaryDirectory.appending(path: "witnesses-\(UUID())").path()
@@ -15,7 +15,8 @@ import Testing
     }
 
     private func start(
-        finding frame: UInt64, on directoryID: StoreID? = nil, after earlier: RememberedLog?, isRecovered: Bool = false
+        finding frame: UInt64, on directoryID: DirectoryID? = nil, after earlier: RememberedLog?,
+        isRecovered: Bool = false
     ) -> RememberedLog {
         var found = RecoveredDirectory(
             directoryID: directoryID ?? self.directoryID, incarnation: Incarnation(1), isFresh: false, mayVote: true,
@@ -28,7 +29,7 @@ import Testing
         let memory = start(finding: 10, after: nil, isRecovered: true)
         #expect(
             (9...12).map { start(finding: $0, after: memory).standing } == [.rolledBack, .current, .current, .unknown])
-        #expect(start(finding: 10, on: StoreID(high: 3, low: 4), after: memory).standing == .unknown)
+        #expect(start(finding: 10, on: DirectoryID(high: 3, low: 4), after: memory).standing == .unknown)
         #expect(start(finding: 10, after: start(finding: 10, after: nil)).standing == .unknown)
     }
 
@@ -56,7 +57,7 @@ import Testing
                 try counts.write(to: disk)
                 #expect(StoredCounts(on: disk, of: directoryID) == counts)
             }
-            #expect(StoredCounts(on: disk, of: StoreID(high: 3, low: 4)) == nil)
+            #expect(StoredCounts(on: disk, of: DirectoryID(high: 3, low: 4)) == nil)
             #expect(try disk.overwrite("counts", at: offset + 30, with: Bytes("damage")))
             #expect(StoredCounts(on: disk, of: directoryID)?.own == (offset == 0 ? 4 : 5))
             #expect(StoredCounts(on: disk, of: directoryID)?.mayBeBehind == true)

@@ -6,7 +6,7 @@ import Testing
 @Suite struct FormationTests {
     private typealias Member = GroupDescriptor.Member
 
-    private static func directoryID(_ number: UInt64) -> StoreID { StoreID(high: number, low: number) }
+    private static func directoryID(_ number: UInt64) -> DirectoryID { DirectoryID(high: number, low: number) }
     private static func member(_ node: UInt16, _ directoryID: UInt64? = nil) -> Member {
         Member(node: NodeID(node), directoryID: FormationTests.directoryID(directoryID ?? UInt64(node)))
     }

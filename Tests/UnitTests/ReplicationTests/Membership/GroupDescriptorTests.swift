@@ -5,8 +5,8 @@ import Testing
 @Suite struct GroupDescriptorTests {
     private let descriptor = GroupDescriptor(
         members: [
-            .init(node: NodeID(3), directoryID: StoreID(high: 5, low: 6)),
-            .init(node: NodeID(1), directoryID: StoreID(high: 0x0102, low: 4)),
+            .init(node: NodeID(3), directoryID: DirectoryID(high: 5, low: 6)),
+            .init(node: NodeID(1), directoryID: DirectoryID(high: 0x0102, low: 4)),
         ], preferredLeader: NodeID(3))
 
     @Test func membersAreSorted() {
@@ -26,7 +26,7 @@ import Testing
         for (count, learners) in [(1, 0), (7, 0), (2, 1), (8, 1), (16, 9)] {
             let members = (1...count).map {
                 GroupDescriptor.Member(
-                    node: NodeID(UInt16($0)), directoryID: StoreID(high: .max, low: UInt64($0)),
+                    node: NodeID(UInt16($0)), directoryID: DirectoryID(high: .max, low: UInt64($0)),
                     role: $0 <= learners ? .learner : .voter)
             }
             let descriptor = GroupDescriptor(members: members, preferredLeader: NodeID(UInt16(count)))
@@ -46,9 +46,9 @@ import Testing
 
     /// Decoding must reject any member list that `RaftCore` cannot work with.
     @Test func invalidMemberListsAreRejected() {
-        let member = GroupDescriptor.Member(node: NodeID(1), directoryID: StoreID(high: 1, low: 1))
-        let learner = GroupDescriptor.Member(node: NodeID(1), directoryID: StoreID(high: 1, low: 1), role: .learner)
-        let eight = (1...8).map { GroupDescriptor.Member(node: NodeID($0), directoryID: StoreID(high: 1, low: 1)) }
+        let member = GroupDescriptor.Member(node: NodeID(1), directoryID: DirectoryID(high: 1, low: 1))
+        let learner = GroupDescriptor.Member(node: NodeID(1), directoryID: DirectoryID(high: 1, low: 1), role: .learner)
+        let eight = (1...8).map { GroupDescriptor.Member(node: NodeID($0), directoryID: DirectoryID(high: 1, low: 1)) }
         for members in [[member, member], [learner], eight] {
             let bytes = GroupDescriptor(members: members, preferredLeader: NodeID(1)).encoded()
             #expect(throws: DecodingFailure.self) { try GroupDescriptor(decoding: bytes) }

@@ -9,7 +9,7 @@ import Topology
 /// Three nodes of which one loses its disk.
 @Suite struct MemberTests {
     private static let lost = NodeID(2)
-    private static let newStore = StoreID(high: 8, low: 2)
+    private static let newStore = DirectoryID(high: 8, low: 2)
 
     /// With a queue, and all nodes registered.
     private func makeCluster() -> ToyNodes {
@@ -33,7 +33,7 @@ import Topology
     }
 
     /// Returns the data directories of the group's voters, as each node sees them.
-    private func voters(_ group: GroupID, _ nodes: ToyNodes) -> [[StoreID]] {
+    private func voters(_ group: GroupID, _ nodes: ToyNodes) -> [[DirectoryID]] {
         [1, 2, 3].map { node in
             (nodes[node].inspector.configurations(of: group).last?.descriptor.members ?? []).filter {
                 $0.role == .voter
@@ -61,7 +61,7 @@ import Topology
             #expect(Set(states.map { $0?.applied }).count == 1 && states.allSatisfy { $0?.isVoter == true })
         }
         for node in ToyNodes.nodes {
-            let event = ShardEvent.storeReplaced(node: MemberTests.lost, by: MemberTests.newStore)
+            let event = ShardEvent.directoryReplaced(node: MemberTests.lost, by: MemberTests.newStore)
             #expect(nodes.events[node]?.filter { $0 == event }.count == 1)
         }
         let queues = nodes.events[MemberTests.lost]?.compactMap { event -> Int? in
@@ -124,7 +124,8 @@ import Topology
         nodes[1].peerLinkUp(old, now: nodes.now)
         #expect(nodes[1].topology.isRetired(old.directoryID, of: old.node))
         nodes.advance(milliseconds: 100)
-        #expect(nodes.events[NodeID(1)]?.contains(.foreignStore(node: old.node, directoryID: old.directoryID)) == true)
+        #expect(
+            nodes.events[NodeID(1)]?.contains(.foreignDirectory(node: old.node, directoryID: old.directoryID)) == true)
         #expect(nodes[1].topology.directoryID(of: old.node) == MemberTests.newStore)
     }
 
@@ -142,11 +143,11 @@ import Topology
     @Test func supersededDirectoryReplacementIsRetried() throws {
         let nodes = makeCluster()
         let queue = try group("q", nodes)
-        let between = StoreID(high: 9, low: 2)
+        let between = DirectoryID(high: 9, low: 2)
         nodes.loseDisk(of: MemberTests.lost, newStore: MemberTests.newStore)
         // An earlier leader's proposal is ordered before the one that this leader makes when the link comes up.
         _ = nodes[1].propose(
-            .replaceStore(MemberTests.lost, ToyNodes.directoryID(MemberTests.lost), by: between), now: nodes.now)
+            .replaceDirectory(MemberTests.lost, ToyNodes.directoryID(MemberTests.lost), by: between), now: nodes.now)
         nodes.heal(MemberTests.lost)
         // The link is trusted again after the timeout that would have closed it if its process had ended.
         nodes.advance(milliseconds: 4_000)
@@ -158,7 +159,7 @@ import Topology
     @Test func staleLinkDoesNotRevertDirectoryReplacement() throws {
         let nodes = makeCluster()
         _ = nodes[1].propose(
-            .replaceStore(MemberTests.lost, ToyNodes.directoryID(MemberTests.lost), by: MemberTests.newStore),
+            .replaceDirectory(MemberTests.lost, ToyNodes.directoryID(MemberTests.lost), by: MemberTests.newStore),
             now: nodes.now)
         nodes.advance(milliseconds: 1_000)
         #expect(nodes[1].topology.directoryID(of: MemberTests.lost) == MemberTests.newStore)
@@ -219,7 +220,7 @@ import Topology
     @Test func rejoinContinuesAfterRestart() throws {
         let descriptor = GroupDescriptor(
             members: ToyNodes.members.map {
-                $0.node == MemberTests.lost ? .init(node: $0.node, directoryID: StoreID(high: 1, low: 1)) : $0
+                $0.node == MemberTests.lost ? .init(node: $0.node, directoryID: DirectoryID(high: 1, low: 1)) : $0
             }, preferredLeader: NodeID(1))
         let groups = [(GroupID.topology, ToyNodes.members), (GroupID(9), descriptor.members)].map { group, members in
             RecoveredGroup(
@@ -258,7 +259,7 @@ import Topology
 
     private static func descriptor(_ stores: UInt64...) -> GroupDescriptor {
         let members = stores.enumerated().map { index, directoryID in
-            GroupDescriptor.Member(node: NodeID(UInt16(index) + 1), directoryID: StoreID(high: 0, low: directoryID))
+            GroupDescriptor.Member(node: NodeID(UInt16(index) + 1), directoryID: DirectoryID(high: 0, low: directoryID))
         }
         return GroupDescriptor(members: members, preferredLeader: NodeID(1))
     }

@@ -6,7 +6,7 @@ import Testing
     private typealias Member = GroupDescriptor.Member
 
     private func voter(_ node: UInt16, directoryID: UInt64 = 0, since: UInt64 = 0) -> Member {
-        Member(node: NodeID(node), directoryID: StoreID(high: directoryID, low: UInt64(node)), since: since)
+        Member(node: NodeID(node), directoryID: DirectoryID(high: directoryID, low: UInt64(node)), since: since)
     }
 
     private func learner(_ node: UInt16, directoryID: UInt64 = 0, since: UInt64 = 0) -> Member {

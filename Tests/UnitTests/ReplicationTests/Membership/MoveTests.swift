@@ -136,7 +136,7 @@ import Topology
         propose(.forgetNode(NodeID(1), ToyNodes.directoryID(NodeID(1))), nodes)
         nodes.advance(milliseconds: 500)
         let record = NodeRecord(
-            id: NodeID(1), name: "", directoryID: StoreID(high: 8, low: 1), peerAddress: "", clientAddress: "",
+            id: NodeID(1), name: "", directoryID: DirectoryID(high: 8, low: 1), peerAddress: "", clientAddress: "",
             managementAddress: "")
         propose(.admitNode(record), nodes)
         nodes.advance(milliseconds: 50)

@@ -21,7 +21,7 @@ import Topology
     }
 
     private static let lost = NodeID(2)
-    private static let newStore = StoreID(high: 8, low: 2)
+    private static let newStore = DirectoryID(high: 8, low: 2)
 
     /// All nodes are ready, and have one queue.
     private func makeCluster() -> ToyNodes {

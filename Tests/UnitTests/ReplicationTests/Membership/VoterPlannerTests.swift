@@ -109,7 +109,7 @@ private struct PlannedGroup {
                 let node = group.nodes[position].node
                 guard node != group.leader else { continue }
                 group.health[node] = VoterPlanner.Health.allCases[Int(random.next(below: 4))]
-                if random.next(below: 4) == 0 { group.nodes[position].directoryID = StoreID(high: 9, low: round) }
+                if random.next(below: 4) == 0 { group.nodes[position].directoryID = DirectoryID(high: 9, low: round) }
                 group.converge()
             }
             group.health = group.health.mapValues { _ in .steady }

@@ -76,7 +76,7 @@ import Topology
     /// The record is stored on disk, so these bytes must never change.
     @Test func lossRecordFormatIsFrozen() throws {
         var metadata = ReplicaMetadata(.none)
-        metadata.losses = [.init(node: NodeID(3), directoryID: StoreID(high: 1, low: 2), role: .learner)]
+        metadata.losses = [.init(node: NodeID(3), directoryID: DirectoryID(high: 1, low: 2), role: .learner)]
         let bytes = metadata.encoded()
         let tail: [UInt8] = [1, 3, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2]
         #expect(bytes.toArray() == [4] + [UInt8](repeating: 0, count: 18) + tail)
@@ -131,7 +131,7 @@ import Topology
             #expect(
                 nodes[1].topology.directoryID(of: node) == directoryID.awaited
                     && nodes[1].topology.isRetired(directoryID, of: node))
-            #expect(nodes.events[NodeID(1)]?.contains(.storeReplaced(node: node, by: directoryID.awaited)) == true)
+            #expect(nodes.events[NodeID(1)]?.contains(.directoryReplaced(node: node, by: directoryID.awaited)) == true)
         }
         func members(_ node: UInt16) -> [GroupDescriptor.Member]? {
             nodes[node].inspector.configurations(of: .topology).last?.descriptor.members
@@ -142,17 +142,19 @@ import Topology
         let term = nodes.topology(of: 1)?.term
         nodes.heal(NodeID(2))
         nodes.advance(milliseconds: 500)
-        let foreign = ShardEvent.foreignStore(node: NodeID(2), directoryID: ToyNodes.directoryID(NodeID(2)))
+        let foreign = ShardEvent.foreignDirectory(node: NodeID(2), directoryID: ToyNodes.directoryID(NodeID(2)))
         #expect(nodes.events[NodeID(1)]?.contains(foreign) == true)
         #expect(nodes.topology(of: 1)?.term == term && nodes.topology(of: 1)?.isServing == true)
 
         // Nodes with empty disks replace the lost ones.
-        for node in lost.sorted() { nodes.loseDisk(of: node, newStore: StoreID(high: 8, low: UInt64(node.rawValue))) }
+        for node in lost.sorted() {
+            nodes.loseDisk(of: node, newStore: DirectoryID(high: 8, low: UInt64(node.rawValue)))
+        }
         for node in lost.sorted() { nodes.heal(node) }
         nodes.advance(milliseconds: 2_000)
         let expected = [
-            ToyNodes.members[0], .init(node: NodeID(2), directoryID: StoreID(high: 8, low: 2)),
-            .init(node: NodeID(3), directoryID: StoreID(high: 8, low: 3)),
+            ToyNodes.members[0], .init(node: NodeID(2), directoryID: DirectoryID(high: 8, low: 2)),
+            .init(node: NodeID(3), directoryID: DirectoryID(high: 8, low: 3)),
         ]
         #expect([1, 2, 3].allSatisfy { members($0) == expected })
         nodes.cut(NodeID(1))
@@ -180,7 +182,7 @@ import Topology
         nodes.advance(milliseconds: 2_000)
         #expect(nodes.topology(of: 1)?.isServing == false)
         #expect(nodes.events[NodeID(1)]?.contains(.awaitsSurvivors([NodeID(3)])) == true)
-        nodes.loseDisk(of: NodeID(3), newStore: StoreID(high: 8, low: 3))
+        nodes.loseDisk(of: NodeID(3), newStore: DirectoryID(high: 8, low: 3))
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 2_000)
         #expect(nodes.topology(of: 1)?.isServing == true)
