@@ -22,7 +22,7 @@ package struct MoveOutcome: Sendable {
 }
 
 /// Moves one batch of messages to another queue exactly once, however many nodes try it at the same time.
-/// The caller checks the user's permissions. See <doc:MovingMessages>.
+/// The caller checks the user's permissions. The module's page lists the steps.
 package struct MessageMover {
     private let gateway: GatewayLoop
     private let source: MessageEditor

@@ -85,7 +85,7 @@ extension ProtocolAdapter {
 package protocol AdapterChannel: AnyObject {
     /// The channel cannot continue. The adapter reports the reason and ends it.
     func fail(_ refusal: Refusal)
-    /// Confirms are available from ``Publisher/takeConfirms(_:)``. The call is not repeated until they are taken.
+    /// Confirms are available from ``PublishConfirms/take(_:)``. The call is not repeated until they are taken.
     func confirmsAreDue()
     /// ``Congestion/hasStalledQueue`` has changed, and the client publishes with credit.
     func congestionChanged()

@@ -44,7 +44,7 @@ package struct ConfirmAnswer: Hashable, Sendable {
     package var outcome: PublishOutcome
     /// Whether this answer covers every publish up to `tag`. False for a single publish that covers no earlier answer.
     package var multiple = false
-    /// Whether the next answer of the same ``Publisher/takeConfirms(_:)`` call is cumulative and has the same `isAck`.
+    /// Whether the next answer of the same ``PublishConfirms/take(_:)`` call is cumulative and has the same `isAck`.
     /// A protocol that knows only cumulative acks and nacks can skip this answer.
     package var isCoveredByNext = false
 

@@ -52,7 +52,7 @@ package struct ShardOutput: Sendable {
     package var metadataSyncRequests: [MetadataSyncRequest] = []
     /// Messages for the client-facing layer (gateway) of one of this node's event loops.
     package var gatewayMessages: [(from: NodeID, to: UInt16, payload: Bytes)] = []
-    /// Entries to read back; each is answered by `EntryLoader.readCompleted`.
+    /// Entries to read back; each is answered by `Shard.readCompleted`.
     package var reads: [ReadRequest] = []
     /// Snapshot states to encode or decode; each is answered by `SnapshotJobs.finished`.
     package var snapshotWork: [SnapshotWork] = []
