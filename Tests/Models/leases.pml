@@ -1,21 +1,16 @@
 /* Metadata leases across two changes of the voters. Node 0 is the holder that may fall behind. In the log, entry 1
-   promotes node 3, entry 2 demotes node 0, and entry 3 removes a binding. Elections, restarts and delayed grants are left
-   out. A node with a lease answers a repeated binding from memory, so none may hold a lease on metadata from before the
-   removal once that has been answered.
+   promotes node 3, entry 2 demotes node 0, and entry 3 is a barrier. Elections, restarts and delayed grants are left out.
+   No node may hold a lease on metadata from before the barrier once a majority has cleared it.
 
    PENDING  a node grants nothing while its log has a change of the voters that it has not applied
    INHERIT  a new voter assumes that it has granted a lease
    SETTLE   the leader waits for longer than a lease between two changes
    HALF     the grants of half of the voters are a lease
-   BARRIER  the removal is a barrier, which it is not for a grantor below feature level 15
-   FENCE    the removal is answered only when a majority has cleared it, or the holder has reported it
 
-   holds: -DPENDING=1 -DINHERIT=1 -DSETTLE=1 -DHALF=0 -DBARRIER=1 -DFENCE=1
-   fails: -DPENDING=0 -DINHERIT=1 -DSETTLE=1 -DHALF=0 -DBARRIER=1 -DFENCE=1
-   fails: -DPENDING=1 -DINHERIT=0 -DSETTLE=0 -DHALF=0 -DBARRIER=1 -DFENCE=1
-   fails: -DPENDING=1 -DINHERIT=1 -DSETTLE=1 -DHALF=1 -DBARRIER=1 -DFENCE=1
-   fails: -DPENDING=1 -DINHERIT=1 -DSETTLE=1 -DHALF=0 -DBARRIER=0 -DFENCE=1
-   fails: -DPENDING=1 -DINHERIT=1 -DSETTLE=1 -DHALF=0 -DBARRIER=1 -DFENCE=0 */
+   holds: -DPENDING=1 -DINHERIT=1 -DSETTLE=1 -DHALF=0
+   fails: -DPENDING=0 -DINHERIT=1 -DSETTLE=1 -DHALF=0
+   fails: -DPENDING=1 -DINHERIT=0 -DSETTLE=0 -DHALF=0
+   fails: -DPENDING=1 -DINHERIT=1 -DSETTLE=1 -DHALF=1 */
 #define D 1  /* A grant ends at the next tick. */
 #define VOTES(i, at) ((at) == 0 -> (i) != 3 : ((at) == 1 -> 1 : (i) != 0))
 #define COUNT(at, P) (VOTES(0,at)*P(0) + VOTES(1,at)*P(1) + VOTES(2,at)*P(2) + VOTES(3,at)*P(3))
@@ -25,9 +20,6 @@
 #define STORED(i) (stored[i] == last)
 #define HELD(i) (held[i] > 0)
 #define CLEARED(i) (applied[i] == 3 && open[i] == 0)
-#define LAST_BARRIER(i) (applied[i] == 3 && !BARRIER -> 2 : applied[i])
-#define ANSWERED (FENCE -> MAJORITY(3, CLEARED) || applied[0] == 3 : commit == 3)
-#define REPEATS_FROM_MEMORY (LEASED(applied[0]) && applied[0] < 3)
 #define LOWER(t) t = (t > 0 -> t - 1 : 0)
 byte last, commit, settling, stored[4], applied[4];
 byte held[4], granted[4], open[4];  /* Ticks that are left. */
@@ -38,8 +30,8 @@ active [4] proctype node() {
     :: d_step { applied[_pid] < commit && applied[_pid] < stored[_pid] ->
         applied[_pid]++;
         granted[_pid] = (INHERIT && applied[_pid] < 3 -> D : granted[_pid]);
-        open[_pid] = (LAST_BARRIER(_pid) == applied[_pid] -> granted[_pid] : open[_pid]) }
-    :: d_step { GRANTS(_pid) && LAST_BARRIER(_pid) <= applied[0] -> granted[_pid] = D; held[_pid] = D }
+        open[_pid] = granted[_pid] }
+    :: d_step { GRANTS(_pid) && applied[_pid] <= applied[0] -> granted[_pid] = D; held[_pid] = D }
     od
 }
 
@@ -52,6 +44,6 @@ active proctype cluster() {
         LOWER(settling);
         for (i : 0 .. 3) { LOWER(held[i]); LOWER(granted[i]); LOWER(open[i]) }
         i = 0 }
-    :: assert(!(ANSWERED && REPEATS_FROM_MEMORY))
+    :: assert(!(MAJORITY(3, CLEARED) && LEASED(applied[0]) && applied[0] < 3))
     od
 }

@@ -318,8 +318,6 @@ package enum PlantedBug: CaseIterable, Sendable {
     case reclaimedMessageSettled
     /// A transaction commits although another consumer has a message that it acknowledges.
     case reclaimedMessageCommitted
-    /// An unbind is answered while another node can still answer the binding's repetition from its stale metadata.
-    case unboundBeforeFence
 
     /// The name on the command line, such as `vote-not-persisted`.
     package var name: String { "\(self)".map { $0.isUppercase ? "-\($0.lowercased())" : "\($0)" }.joined() }

@@ -26,14 +26,12 @@ final class LeaseKeeper {
     private var lease: MetadataLease
     private var status = LeaseStatus(expiry: .zero, fencedThrough: .zero)
     private var needsAdvance = true
-    /// Whether a replicated queue, an exchange or a binding may have been deleted since the last tick ended.
+    /// Whether a replicated queue may have been deleted since the last tick ended.
     private var hasDeletion = false
     /// Whether a `NewRoute` has been applied since the last tick ended.
     private var hasNewRoute = false
     /// The routes that are not fenced yet, with their barriers.
     private var newRoutes: [NewRoute: LogIndex] = [:]
-    /// The last barrier that may have removed an exchange or a binding that nodes repeat from memory.
-    private var lastRemoval = LogIndex.zero
     /// The metadata index of the last snapshot, or of this node's start. Any route may have been added at it.
     private var snapshotIndex: LogIndex
     /// Sorted by barrier.
@@ -77,9 +75,6 @@ final class LeaseKeeper {
             if applied.contains(where: { $0.changes.contains(where: \.mayDeleteReplicatedQueue) }) {
                 hasDeletion = true
             }
-            if shard.topology.mayHaveRemovedLeased(applied.flatMap(\.changes)) {
-                (hasDeletion, lastRemoval) = (true, shard.topologyApplied)
-            }
             for route in applied.lazy.flatMap(\.changes).compactMap({ [shard] in NewRoute($0, in: shard.topology) }) {
                 hasNewRoute = true
                 if route.isAny {
@@ -112,12 +107,6 @@ final class LeaseKeeper {
 
     /// The barrier that must be fenced before a command that requests this route is answered.
     func barrier(of route: NewRoute) -> LogIndex { max(newRoutes[route] ?? .zero, snapshotIndex) }
-
-    /// The barrier that must be fenced before a client learns of a removal.
-    var removalBarrier: LogIndex { shard.topology.isEnabled(.fencedRemovals) ? max(lastRemoval, snapshotIndex) : .zero }
-
-    /// Whether this node has applied every fenced barrier.
-    var isHeld: Bool { node.instant < status.expiry }
 
     /// Answers true when every node that has a lease knows the routes up to `barrier`, or false after a timeout.
     func whenRoutesFenced(through barrier: LogIndex, _ answer: @escaping (Bool) -> Void) {

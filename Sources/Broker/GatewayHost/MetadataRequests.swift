@@ -9,8 +9,6 @@ package final class MetadataRequests {
     private struct Proposal {
         let command: TopologyCommand
         let completion: (Result<TopologyOutcome, ProposeFailure>) -> Void
-        /// Whether it is answered without a log entry.
-        var isRepetition = false
     }
 
     private let shard: Shard
@@ -49,12 +47,9 @@ package final class MetadataRequests {
         // A repeated declaration needs no log entry, but this replica may lack a deletion that was acknowledged.
         let answerOrPropose = { [self] (isCurrent: Bool) in
             guard isCurrent, let outcome = shard.topology.outcome(ofRepeating: command) else { return submit(proposal) }
-            answer([(Proposal(command: command, completion: completion, isRepetition: true), outcome)])
+            answer([(proposal, outcome)])
         }
-        // A failed leader may have applied a removal of which no grantor knows yet.
-        let hasLeader = shard.topologyLeader.map(shard.isUp) ?? false
-        let isCurrent = leases.isHeld && hasLeader && shard.topology.isLeased(command) || planted(.staleRepeatAnswered)
-        if isCurrent { answerOrPropose(true) } else { confirm(answerOrPropose) }
+        if planted(.staleRepeatAnswered) { answerOrPropose(true) } else { confirm(answerOrPropose) }
     }
 
     private func submit(_ proposal: Proposal) {
@@ -133,11 +128,9 @@ package final class MetadataRequests {
     /// A repeated route waits for its fence too, because the original may not have been answered yet.
     private func fencedAnswer(to proposal: Proposal, _ outcome: TopologyOutcome) -> () -> Void {
         let route = planted(.boundBeforeFence) ? nil : NewRoute(requestedBy: proposal.command, in: shard.topology)
-        let revealsRemoval =
-            !proposal.isRepetition && proposal.command.mayRevealRemoval && !planted(.unboundBeforeFence)
-        return { [leases, removal = revealsRemoval ? leases.removalBarrier : .zero] in
+        return { [leases] in
             // Look the route up only now, because a repetition can arrive before `leases` has heard of the original.
-            leases.whenRoutesFenced(through: max(route.map(leases.barrier) ?? .zero, removal)) {
+            leases.whenRoutesFenced(through: route.map(leases.barrier) ?? .zero) {
                 proposal.completion($0 ? .success(outcome) : .failure(.unavailable))
             }
         }

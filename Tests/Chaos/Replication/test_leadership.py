@@ -105,28 +105,6 @@ def test_no_request_fails_while_the_metadata_waits_for_a_long_failure_timeout(st
     assert {queue["name"] for queue in ask("queues", survivor)} == {"new", QUEUES[1], *QUEUES[3:]}
 
 
-@pytest.mark.parametrize("path", ["exchanges/%2F/gone", "bindings", None], ids=["exchange", "bindings", "event"])
-def test_a_removal_is_not_shown_while_a_frozen_node_may_answer_from_memory(start_cluster, path):
-    start_cluster(cluster_failure_timeout=1000)
-    leader = await_metadata_leader()
-    with connect(leader) as connection, connect(leader) as watcher:
-        channel, events = connection.channel(), watcher.channel()
-        events.queue_declare("events", exclusive=True)
-        events.queue_bind("events", "amq.rabbitmq.event", "exchange.deleted")
-        channel.exchange_declare("gone", durable=True)
-        channel.exchange_bind("amq.direct", "gone")
-        send_signal(leader % 3 + 1, signal.SIGSTOP)
-        frozen_at = time.monotonic()
-        try:
-            with ThreadPoolExecutor() as pool:
-                pool.submit(channel.exchange_delete, "gone")
-                wait_for(lambda: b'"gone"' not in exchange(leader, path)[1] if path else events.basic_get("events")[0])
-                # The frozen node's lease lasts two seconds.
-                assert time.monotonic() - frozen_at > 0.7
-        finally:
-            send_signal(leader % 3 + 1, signal.SIGCONT)
-
-
 def test_transfer_and_rebalance_move_the_real_leader(start_cluster):
     start_cluster(shards=2, cluster_failure_timeout=2000)
     fill(QUEUES, 6)

@@ -291,9 +291,7 @@ final class Inbound {
         switch outcome {
         case .stored: complete(serial, .success)
         case .unroutable:
-            // The reason is optional, and must not show a removal before its fence.
-            let hasReason =
-                pendingAcks[serial - completedAckCount].type == .puback && !host.gateway.lease.hasUnfencedRemoval
+            let hasReason = pendingAcks[serial - completedAckCount].type == .puback
             complete(serial, hasReason ? .noMatchingSubscribers : .success)
         case .refused(.queueFull):
             logRefusal(

@@ -28,9 +28,6 @@ package final class LoopLease {
     private var unfencedDeletions: [QueueName: LogIndex] = [:]
     /// The index of the last snapshot. It does not say which queues were deleted, so any name may be affected.
     private var snapshotIndex: LogIndex
-    /// The last barrier that may have removed an object which other nodes repeat from memory, and the time by which
-    /// they have stopped doing so.
-    private var lastRemoval: (barrier: LogIndex, deadline: Instant)
     private var waiters: [FenceWaiter] = []
     private var missedRoutes = MissedRoutes()
     private var lateRoutes = LateRoutes()
@@ -43,7 +40,6 @@ package final class LoopLease {
     init(_ gateway: GatewayLoop) {
         self.gateway = gateway
         snapshotIndex = gateway.node.topology.lastApplied
-        lastRemoval = (snapshotIndex, gateway.removalDeadline)
     }
 
     package var isInMinority: Bool { status.isInMinority }
@@ -103,26 +99,10 @@ package final class LoopLease {
             FenceWaiter(barrier: barrier, deadline: gateway.now + gateway.configuration.fenceTimeout, answer: answer))
     }
 
-    /// Whether another node may still acknowledge an exchange or a binding that this loop has seen removed.
-    package var hasUnfencedRemoval: Bool {
-        lastRemoval.barrier > status.fencedThrough && gateway.now < lastRemoval.deadline
-            && gateway.node.topology.isEnabled(.fencedRemovals)
-    }
-
-    /// Delays an answer which shows that something is missing. Its client might otherwise declare it on a node that
-    /// acknowledges it from memory, and then loses it.
-    package func afterRemovals(_ answer: @escaping () -> Void) {
-        guard hasUnfencedRemoval else { return answer() }
-        waiters.append(FenceWaiter(barrier: lastRemoval.barrier, deadline: lastRemoval.deadline) { _ in answer() })
-    }
-
     func topologyChanged(_ changes: [TopologyChange]) {
         lateRoutes.note(changes, in: gateway.node.topology, hasLease: isHeld)
         let index = gateway.node.topology.lastApplied
         guard index > status.fencedThrough else { return }
-        if gateway.node.topology.mayHaveRemovedLeased(changes) {
-            lastRemoval = (index, gateway.removalDeadline)
-        }
         for change in changes {
             switch change {
             case .queueDeleted(let record) where !record.isTransient: unfencedDeletions[QueueName(record)] = index
@@ -168,13 +148,5 @@ package final class LoopLease {
         }
         gateway.invalidateRoutes()
         for connection in gateway.connections.values.sorted(by: { $0.id < $1.id }) { connection.announceMinority() }
-    }
-}
-
-extension GatewayLoop {
-    /// Without a majority nothing is fenced, and reads must still be answered. By this time, a node that lacks a
-    /// removal has lost its lease or its leader.
-    fileprivate var removalDeadline: Instant {
-        node.instant + MetadataLease.longestDuration + .seconds(1) + configuration.failureTimeout
     }
 }

@@ -40,7 +40,7 @@ extension Operations {
             try access.checkAny(source, .exchange(source, vhost: vhost))
             try requireCurrentMetadata()
             let bindings = topology.bindings(destination: destination, vhost: vhost)
-            afterRemovals(.success(bindings.filter { $0.source == source && $0.routingKey == key }), answer)
+            answer(.success(bindings.filter { $0.source == source && $0.routingKey == key }))
         }
     }
 

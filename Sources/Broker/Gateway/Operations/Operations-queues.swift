@@ -31,7 +31,7 @@ extension Operations {
             let name = access.normalizedName(queue: name)
             try access.check(.configure, queue: name)
             try requireCurrentMetadata()
-            guard let record = topology.queue(name, vhost: vhost) else { return afterRemovals(.success(nil), answer) }
+            guard let record = topology.queue(name, vhost: vhost) else { return answer(.success(nil)) }
             try access.checkExclusive(record)
             updateRecentDeclarations { $0.forget(.queue(name)) }
             if record.type == .stream {

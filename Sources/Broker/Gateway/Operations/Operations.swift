@@ -69,15 +69,9 @@ package struct Operations {
             case .notFound where mayHaveStaleMetadata, .locked where mayHaveStaleMetadata,
                 .noMetadata where mayHaveStaleMetadata:
                 afterMetadataSync(answer) { attempt(answer, step) }
-            case .notFound: afterRemovals(.failure(error), answer)
             default: answer(.failure(error))
             }
         }
-    }
-
-    /// Gives an answer that may show that an exchange or a binding is missing.
-    func afterRemovals<Value>(_ result: Result<Value, Refusal>, _ answer: @escaping Answer<Value>) {
-        gateway.lease.afterRemovals { if isAwaited() { answer(result) } }
     }
 
     private func afterMetadataSync<Value>(_ answer: @escaping Answer<Value>, _ action: @escaping () -> Void) {
@@ -132,8 +126,7 @@ package struct Operations {
                 }
                 return retryOrRefuse(answer) { afterMetadataSync(answer, restart) }
             }
-            guard let refusal = Refusal(outcome) else { return done() }
-            if case .notFound = refusal { afterRemovals(.failure(refusal), answer) } else { answer(.failure(refusal)) }
+            if let refusal = Refusal(outcome) { answer(.failure(refusal)) } else { done() }
         }
     }
 

@@ -33,9 +33,9 @@ final class PublishRouter: PublisherPart {
             } catch {
                 if case .forbidden = error, channel.access.isUndecided { return nil }
                 if connection.canRedeclare(after: error) { return nil }
-                guard case .notFound = error,
-                    !gateway.freshness.covers(age ?? gateway.currentArrival) || gateway.lease.hasUnfencedRemoval
-                else { throw error }
+                guard case .notFound = error, !gateway.freshness.covers(age ?? gateway.currentArrival) else {
+                    throw error
+                }
                 return nil
             }
         }
@@ -45,11 +45,7 @@ final class PublishRouter: PublisherPart {
 
     /// Whether an unroutable message needs a metadata check: the client expects an answer, and the replica may lag.
     private func mustVerifyUnroutable(_ age: RequestArrival?) -> Bool {
-        // Only a returned or released message tells its client that a binding is gone.
-        if gateway.lease.hasUnfencedRemoval && (message.state.mandatory || message.head.format == .amqp10) {
-            return true
-        }
-        return (mode != .unconfirmed || message.state.mandatory || mayBeForServerNamedQueue)
+        (mode != .unconfirmed || message.state.mandatory || mayBeForServerNamedQueue)
             && !gateway.freshness.covers(age ?? gateway.currentArrival) && !gateway.planted(.oldMetadataTrusted)
     }
 

@@ -40,7 +40,7 @@ struct UnroutedPublish {
             return true
         }
         guard !beginWait(), !channel.access.awaitDecisions(retry) else { return }
-        let conclude = { (isCurrent: Bool) in
+        gateway.confirmMetadata { isCurrent in
             guard !channel.hasEnded else { return }
             do throws(Refusal) {
                 try body.withUnsafeBytes { bytes throws(Refusal) in
@@ -54,15 +54,12 @@ struct UnroutedPublish {
                 }
             } catch {
                 if case .forbidden = error, channel.access.awaitDecisions(retry) { return }
-                guard channel.connection.canRedeclare(after: error) else {
-                    return gateway.lease.afterRemovals { if !channel.hasEnded { done(error) } }
-                }
+                guard channel.connection.canRedeclare(after: error) else { return done(error) }
                 let operations = Operations(on: channel) { !channel.hasEnded }
                 return operations.redeclare(missedBy: error) { if $0 == nil { retry() } else { done($0) } }
             }
             if !beginWait() { publisher.pacer.whenDistributed { done(nil) } }
         }
-        gateway.confirmMetadata { isCurrent in gateway.lease.afterRemovals { conclude(isCurrent) } }
     }
 
     private func createDelayQueue(then retry: @escaping () -> Void) {

@@ -104,7 +104,7 @@ extension Operations {
     package func partitions(of name: String, _ answer: @escaping Answer<[String]>) {
         attempt(answer) { () throws(Refusal) in
             try access.check(access.bestPermission(of: [.write, .read], .exchange, name) ?? .read, exchange: name)
-            afterRemovals(.success(try currentPartitions(of: name).map(\.stream)), answer)
+            answer(.success(try currentPartitions(of: name).map(\.stream)))
         }
     }
 
@@ -113,7 +113,7 @@ extension Operations {
         attempt(answer) { () throws(Refusal) in
             try access.check(.write, exchange: name)
             let key = Bytes(key)
-            afterRemovals(.success(try currentPartitions(of: name).filter { $0.key == key }.map(\.stream)), answer)
+            answer(.success(try currentPartitions(of: name).filter { $0.key == key }.map(\.stream)))
         }
     }
 

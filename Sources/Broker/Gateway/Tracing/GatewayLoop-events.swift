@@ -32,9 +32,7 @@ extension GatewayLoop {
         guard isMainLoop, internalPublisher.hasEventSubscribers, node.leader(of: .topology).node == node.nodeID else {
             return
         }
-        lease.afterRemovals { [self] in
-            for event in changes.flatMap({ MetadataEvent.events(of: $0) }) { announce(event.name) { event.headers } }
-        }
+        for event in changes.flatMap({ MetadataEvent.events(of: $0) }) { announce(event.name) { event.headers } }
     }
 }
 

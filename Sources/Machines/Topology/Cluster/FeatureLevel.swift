@@ -68,7 +68,6 @@ extension ClusterFeature {
     package static var streamConsumerQueries: ClusterFeature { .replicatedAutoDelete }
     package static var witnesses: ClusterFeature { .consistentBackups }
     package static var reclaimedMessages: ClusterFeature { .largeTransactions }
-    package static var fencedRemovals: ClusterFeature { .replicatedAutoDelete }
     package static var batchedTakes: ClusterFeature { .largeTransactions }
     package static var verifiedReplies: ClusterFeature { .replicatedAutoDelete }
     package static var fastElections: ClusterFeature { .consistentBackups }

@@ -54,7 +54,7 @@ extension PlantedBug {
         case .historiesMerged: "histories never merge"
         case .answeredByOne, .answeredForMainLoop: "answers hold"
         case .metadataLeaseIgnored, .declaredBeforeFence: "declarations hold"
-        case .boundBeforeFence, .staleRouteConfirmed, .staleRepeatAnswered, .unboundBeforeFence: "answers hold"
+        case .boundBeforeFence, .staleRouteConfirmed, .staleRepeatAnswered: "answers hold"
         case .lateConnectionOpens: "older copies"
         case .snapshotBeforeStreamSync, .ackBeforeStreamSync, .installWithoutRecords: "durable stream files"
         case .trimTooMuch: "stream retention"

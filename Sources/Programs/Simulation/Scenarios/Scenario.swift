@@ -218,7 +218,7 @@ extension PlantedBug {
         case .declarationForgotten: .returningSubscribers
         case .leaseKeptAtStop: .boundedWaits
         case .firstEntrySyncedAlone: .slowSyncs
-        case .staleRepeatAnswered, .unboundBeforeFence: .repeatedDeclarations
+        case .staleRepeatAnswered: .repeatedDeclarations
         case .slowCommitsIgnored: .slowFollowers
         case .damagedLeaderCampaigns: .damagedLeader
         case .unconfirmedRead: .deposedLeader

@@ -223,14 +223,18 @@ struct WaitScenarios: SimulationComponent {
             topology.exchange(name, vhost: "/") != nil && hasBinding("old", in: topology),
             "\(laggingNode) answered a declaration that had no effect after a deletion")
 
-        // The lagging node still has its lease when it is cut off, and may repeat declarations from memory.
+        // The lagging node still has its lease when it is cut off. Routing shows a removal before it is answered, so
+        // a client may declare the object again from then on.
         for (removal, request) in zip(removals, requests) {
             try script.settle()
             try script.sleep(.seconds(3))
             try finish(begin(on: laggingNode, request), "a repetition", within: Self.slowSync / 2)
             setCut(true)
-            try finish(begin(on: laggingNode, request), "a repetition under a lease", within: Self.slowSync / 2)
-            try finish(begin(on: leader, sendRequest(removal)), "a deletion", within: .seconds(2))
+            _ = try begin(on: leader, sendRequest(removal))
+            try script.wait("\(leader) has applied the removal", step: .milliseconds(1)) {
+                let topology = try script.process(leader).shard.topology
+                return topology.exchange(name, vhost: "/") == nil || !hasBinding("old", in: topology)
+            }
             let timing = try begin(on: laggingNode, request)
             try script.sleep(.milliseconds(100))
             setCut(false)
