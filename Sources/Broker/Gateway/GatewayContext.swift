@@ -5,15 +5,15 @@ package import Topology
 /// The lower half of a ``GatewayLoop``: its node, clock and counters, and its queue clients. It knows no connection,
 /// channel or publisher, so code that holds only this cannot affect a client directly.
 package class GatewayContext {
-    package unowned let node: any BrokerNode
-    package let configuration: BrokerConfiguration
-    package let logger: Logger
+    package final unowned let node: any BrokerNode
+    package final let configuration: BrokerConfiguration
+    package final let logger: Logger
     /// The ID by which queues address this event loop.
-    package let id: GatewayID
+    package final let id: GatewayID
     /// Shared by all event loops of the node.
-    package let connectionCount: ConnectionCount
+    package final let connectionCount: ConnectionCount
     /// The time of the last timer tick; see `GatewayLoop.receive` for the interval.
-    package private(set) var now: Instant
+    package final private(set) var now: Instant
     private var identifiers: IdentifierSource
     private var hasAskedForFlush = false
 
@@ -24,14 +24,14 @@ package class GatewayContext {
     /// When cached routes will be dropped, because answers of a login backend expire.
     private var routeRefreshes: Set<Instant> = []
 
-    package private(set) lazy var queues = QueueHandles(self)
-    package private(set) lazy var deleter = QueueDeleter(self)
-    package private(set) lazy var messaging = GatewayMessaging(self)
-    package internal(set) var largeBodies: LargeBodies
-    package var tracing = Tracing()
-    package var statistics = Statistics()
+    package final private(set) lazy var queues = QueueHandles(self)
+    package final private(set) lazy var deleter = QueueDeleter(self)
+    package final private(set) lazy var messaging = GatewayMessaging(self)
+    package final internal(set) var largeBodies: LargeBodies
+    package final var tracing = Tracing()
+    package final var statistics = Statistics()
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
-    package var planted = BugSwitch()
+    package final var planted = BugSwitch()
 
     init(
         _ node: any BrokerNode, _ configuration: BrokerConfiguration, _ logger: Logger, loop: UInt16,
@@ -47,17 +47,17 @@ package class GatewayContext {
     }
 
     /// Whether this is the main event loop, which monitors the node's resources.
-    package var isMainLoop: Bool { id.loop == 0 }
-    package var topologyGeneration: UInt64 { freshness.topologyGeneration }
+    package final var isMainLoop: Bool { id.loop == 0 }
+    package final var topologyGeneration: UInt64 { freshness.topologyGeneration }
     var clientMemory: ClientMemory { connectionCount.memory }
-    package var isShortOfMemory: Bool { clientMemory.hasMemoryAlarm }
+    package final var isShortOfMemory: Bool { clientMemory.hasMemoryAlarm }
     /// The counts that are checked against the limits of users and virtual hosts.
     var usage: UsageCount { connectionCount.usage }
 
     func advance(to now: Instant) { self.now = now }
     func flushBegan() { hasAskedForFlush = false }
 
-    package func requestFlush() {
+    package final func requestFlush() {
         guard !hasAskedForFlush else { return }
         hasAskedForFlush = true
         node.setNeedsFlush()
@@ -66,7 +66,7 @@ package class GatewayContext {
     // MARK: Metadata
 
     /// Cached for the message path, because the topology's own method matches the queue against every policy.
-    package func effectiveArguments(of queue: QueueRecord) -> TopologyArguments {
+    package final func effectiveArguments(of queue: QueueRecord) -> TopologyArguments {
         if let cached = argumentsByQueue[queue.group] { return cached }
         let arguments = node.topology.effectiveArguments(of: queue)
         if node.topology.queue(group: queue.group) != nil { argumentsByQueue[queue.group] = arguments }
@@ -90,7 +90,7 @@ package class GatewayContext {
     }
 
     /// Makes all publishers route their next messages again.
-    package func invalidateRoutes() { freshness.topologyGeneration += 1 }
+    package final func invalidateRoutes() { freshness.topologyGeneration += 1 }
 
     /// Invalidates the cached routes soon after a login backend's answer expires, because they may depend on it.
     func refreshRoutes(at expiry: Instant) {
@@ -108,15 +108,15 @@ package class GatewayContext {
 
     // MARK: Identifiers
 
-    package func nextNumber() -> UInt64 { identifiers.nextNumber() }
+    package final func nextNumber() -> UInt64 { identifiers.nextNumber() }
 
     /// Returns a number that is unique on this node in this incarnation; see `GatewayID.init(of:on:)`.
     func nextSerial() -> UInt64 { id.serial(nextNumber()) }
 
     func nextClientGeneration() -> UInt32 { identifiers.nextClientGeneration() }
 
-    package func randomNumber() -> UInt64 { identifiers.randomNumber() }
+    package final func randomNumber() -> UInt64 { identifiers.randomNumber() }
 
     /// Generates a name in RabbitMQ's format: the prefix and 22 random base64url characters.
-    package func uniqueName(_ prefix: String) -> String { prefix + identifiers.randomName() }
+    package final func uniqueName(_ prefix: String) -> String { prefix + identifiers.randomName() }
 }

@@ -10,19 +10,19 @@ package import Topology
 package class ShardContext {
     let identity: PeerIdentity
     let configuration: ShardConfiguration
-    package let layout: ShardLayout
+    package final let layout: ShardLayout
     /// The shard's number: zero for the main shard, and from 1 for worker shards.
-    package let number: Int
+    package final let number: Int
     /// The monotonic time of the input that the shard is handling.
-    package private(set) var now: Instant
+    package final private(set) var now: Instant
     var random: SeededRandom
     private var lastRequestID: UInt64
 
     /// The local copy of the cluster's metadata.
-    package internal(set) var topology = Topology()
+    package final internal(set) var topology = Topology()
     private(set) var replicas: [GroupID: Replica] = [:]
     /// The groups in ascending order. All iteration uses this, so that it is deterministic.
-    package private(set) var groups: [GroupID] = []
+    package final private(set) var groups: [GroupID] = []
     let peers = Peers()
     /// Which nodes the peers reach. `LeadershipBalancer` exchanges the reports.
     var connectivity = Connectivity()
@@ -49,13 +49,13 @@ package class ShardContext {
         cache = EntryCacheBudget(limit: configuration.cacheLimit)
     }
 
-    package var node: NodeID { identity.node }
-    package var incarnation: Incarnation { identity.incarnation }
-    package var directoryID: DirectoryID { identity.directoryID }
-    package var trust: DirectoryTrust { mainState.trust }
-    package var epoch: ClusterEpoch { mainState.epoch }
+    package final var node: NodeID { identity.node }
+    package final var incarnation: Incarnation { identity.incarnation }
+    package final var directoryID: DirectoryID { identity.directoryID }
+    package final var trust: DirectoryTrust { mainState.trust }
+    package final var epoch: ClusterEpoch { mainState.epoch }
     /// Index of the last metadata entry applied here.
-    package var topologyApplied: LogIndex { isMain ? replicas[.topology]?.applied ?? .zero : topology.lastApplied }
+    package final var topologyApplied: LogIndex { isMain ? replicas[.topology]?.applied ?? .zero : topology.lastApplied }
     var isMain: Bool { number == 0 }
     /// A data directory that has lost records also looks rolled back, so two planted bugs skip the checks for that.
     var trustsRollbacks: Bool { planted(.olderCopyTrusted) || planted(.lostRecordsVote) }
@@ -76,10 +76,10 @@ package class ShardContext {
 
     /// Whether the local metadata has applied the entry that records this node's current start. Until then the node is
     /// replaying old entries, so the metadata may still show things that were deleted or revoked long ago.
-    package var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
+    package final var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
 
     /// The cluster's initial members; empty until the cluster is bootstrapped.
-    package var initialMembers: [GroupDescriptor.Member] {
+    package final var initialMembers: [GroupDescriptor.Member] {
         replicas[.topology]?.initialDescriptor.members ?? mainState.initialMembers
     }
 

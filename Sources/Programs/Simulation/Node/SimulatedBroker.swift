@@ -64,8 +64,8 @@ final class SimulatedBroker {
     }
 
     /// The copy of the topology on the loop that is furthest behind. Clients may rely on what it contains.
-    var oldestTopology: Topology { loops.map(\.node.topology).min { $0.lastApplied < $1.lastApplied } ?? topology }
-    var oldestApplied: LogIndex { loops.map(\.node.topology.lastApplied).min() ?? .zero }
+    var oldestTopology: Topology { loops.map { $0.node.topology }.min { $0.lastApplied < $1.lastApplied } ?? topology }
+    var oldestApplied: LogIndex { loops.map { $0.node.topology.lastApplied }.min() ?? .zero }
 
     /// Makes the gateways release their queues when the process ends, so that no reference cycle is left in memory.
     func crash() {
