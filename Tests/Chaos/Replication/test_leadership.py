@@ -1,7 +1,6 @@
 """Queue leadership moves on a transfer or rebalance, and not after a short network fault."""
 import signal
 import subprocess
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

@@ -43,27 +43,6 @@ import Topology
         return client
     }
 
-    @Test(arguments: [0, 1], [false, true])
-    func noAnswerShowsARemovalBeforeItsFence(loop: Int, isEverFenced: Bool) {
-        let cluster = TestCluster(loops: 2)
-        let binder = openBindingClient(cluster)
-        binder.send(.exchangeDeclare(ExchangeDeclare(exchange: "x", durable: true)))
-        let clients = (0..<5).map { _ in TestClient.open(cluster, loop: loop) }
-        set(LeaseStatus(fencedThrough: cluster[1].topology.lastApplied), in: cluster, wasSkipped: false)
-        binder.send(.exchangeDelete(ExchangeDelete(exchange: "x")))
-        clients[0].send(.exchangeDeclare(ExchangeDeclare(exchange: "x", passive: true)))
-        clients[1].send(.queueBind(QueueBind(queue: "old", exchange: "x")))
-        clients[2].publish("a", exchange: "x", key: "")
-        clients[3].publish("a", exchange: "amq.topic", key: "", mandatory: true)
-        clients[4].send(.queueDelete(QueueDelete(queue: "missing")))
-        cluster.tick(2_000)
-        #expect(clients.flatMap { $0.read() } == [])
-        if isEverFenced { set(LeaseStatus(), in: cluster, wasSkipped: false) } else { cluster.tick(1_100) }
-        let missing = "channel.close 404"
-        let answers = [missing, missing, missing, "return", "delete-ok"]
-        for (client, answer) in zip(clients, answers) { #expect(client.read().first?.hasPrefix(answer) == true) }
-    }
-
     @Test(arguments: [0, 1], ["amq.fanout", "amq.direct", "amq.headers"])
     func aMessageIsRefusedIfItMayHaveMissedABinding(loop: Int, source: String) {
         let cluster = TestCluster(loops: 2)

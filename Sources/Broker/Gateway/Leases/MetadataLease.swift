@@ -2,7 +2,7 @@ package import Primitives
 
 /// One node's part in the protocol that keeps nodes with stale metadata from using deleted queues or old routes.
 ///
-/// A *barrier* is a metadata change that deletes a replicated queue, or adds or removes a route. A grantor *clears* a
+/// A *barrier* is a metadata change that deletes a replicated queue, or adds a route to one. A grantor *clears* a
 /// barrier when the holders of its grants have applied it or their grants have expired; it *skips* the latter. A
 /// barrier is *fenced* when a majority has cleared it.
 ///
@@ -104,7 +104,7 @@ package struct MetadataLease {
     /// Records that the node has applied more of the metadata.
     ///
     /// - Parameters:
-    ///   - hasBarrier: whether the new entries may have deleted a replicated queue, or changed its routes.
+    ///   - hasBarrier: whether the new entries may have deleted a replicated queue, or added a route to one.
     ///   - isCurrent: whether the metadata includes everything that earlier processes of this node had applied.
     package mutating func apply(
         through index: LogIndex, hasBarrier: Bool, grantors: [NodeID], isCurrent: Bool, now: Instant

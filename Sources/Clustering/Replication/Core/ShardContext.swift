@@ -55,7 +55,9 @@ package class ShardContext {
     package final var trust: DirectoryTrust { mainState.trust }
     package final var epoch: ClusterEpoch { mainState.epoch }
     /// Index of the last metadata entry applied here.
-    package final var topologyApplied: LogIndex { isMain ? replicas[.topology]?.applied ?? .zero : topology.lastApplied }
+    package final var topologyApplied: LogIndex {
+        isMain ? replicas[.topology]?.applied ?? .zero : topology.lastApplied
+    }
     var isMain: Bool { number == 0 }
     /// A data directory that has lost records also looks rolled back, so two planted bugs skip the checks for that.
     var trustsRollbacks: Bool { planted(.olderCopyTrusted) || planted(.lostRecordsVote) }

@@ -1,14 +1,5 @@
 import Primitives
 
-/// Why a message became a dead letter; the raw value is part of the snapshot and wire formats.
-public enum DeathReason: UInt8, Hashable, Sendable, CaseIterable {
-    case rejected = 1
-    case expired = 2
-    case maxlen = 3
-    /// The message's delivery failed more often than the delivery limit allows.
-    case deliveryLimit = 4
-}
-
 /// A message's attributes, such as expiry and delivery count. Consecutive messages with equal ones share one value.
 struct MessageState: Hashable, Sendable {
     /// The wall time at which the message expires, in milliseconds.

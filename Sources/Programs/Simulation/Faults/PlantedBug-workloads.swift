@@ -58,7 +58,8 @@ extension PlantedBug {
     /// Whether the bug is in the gateway or the queue host, and so needs the full client workload.
     var isAboveQueues: Bool {
         [
-            .leaseNotSealed, .unrelatedRouteRefused, .topicWaitsAfterPause, .partitionHidden, .staleRepeatAnswered, .alarmedNodeChosen, .alarmsKeptOnMainLoop, .leaderGuessed, .closeConfirmedEarly,
+            .leaseNotSealed, .unrelatedRouteRefused, .topicWaitsAfterPause, .partitionHidden, .staleRepeatAnswered,
+            .alarmedNodeChosen, .alarmsKeptOnMainLoop, .leaderGuessed, .closeConfirmedEarly,
             .oldMetadataTrusted, .refusalForgotten, .settledBeforeStored, .buriedEarly, .lettersRenumbered,
             .refusedLetterSettled, .deletionNotSealed, .autoDeleteKeptLocal, .declarationForgotten, .answeredByOne,
             .answeredForMainLoop, .metadataLeaseIgnored, .declaredBeforeFence, .boundBeforeFence, .staleRouteConfirmed,

@@ -1,6 +1,7 @@
 import ArgumentParser
 import ManagementClient
 import ManagementFormat
+import QuorumQueue
 
 /// The options that select messages of a queue. All that are given must hold.
 struct SelectionOptions: ParsableArguments {
@@ -10,7 +11,7 @@ struct SelectionOptions: ParsableArguments {
 
     /// The IDs must fit into a URL.
     private static let idLimit = 1_000
-    private static let knownReasons = ["rejected", "expired", "maxlen", "delivery_limit"]
+    private static let knownReasons = DeathReason.allCases.map(\.name)
     static let fieldHelp = "Write tenant or [x-name] for a header, p.message_id for a property and m.body for the body."
 
     // The criteria are arrays so that a repeat can be refused. The parser would keep only the last value.

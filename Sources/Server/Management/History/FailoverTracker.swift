@@ -84,10 +84,10 @@ package struct FailoverTracker: Sendable {
         let unended = suspicions.filter { $0.node == lost.node && $0.endedAt.map(microseconds) ?? lostAt >= lostAt }
         let candidates = unended.map {
             let (reason, duration) = EventView.words(for: $0.reason)
-            return FailoverCause(
+            return LeaderSuspicion(
                 reason: reason, suspectedAt: microseconds($0.at), duration: Int(min(duration ?? 0, 1 << 50)))
         }
-        let cause = FailoverCause.among(candidates, lostAt: lostAt, electedAt: electedAt)
+        let cause = LeaderSuspicion.among(candidates, lostAt: lostAt, electedAt: electedAt)
         let hasFailed = !lost.isUp || cause.map { $0.reason != "stopping" } ?? false
         guard hasFailed || lost.gap >= FailoverTracker.handoverLimit else { return nil }
         let stages = Failover.Stages(

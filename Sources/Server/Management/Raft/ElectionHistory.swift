@@ -80,9 +80,9 @@ package struct ElectionHistory: Codable, Sendable {
         }
     }
 
-    func suspicions(of peer: String) -> [FailoverCause] {
+    func suspicions(of peer: String) -> [LeaderSuspicion] {
         events.filter { $0.kind == .suspected && $0.peer == peer }.map {
-            FailoverCause(
+            LeaderSuspicion(
                 reason: $0.reason ?? "", suspectedAt: $0.microseconds, duration: $0.duration_microseconds ?? 0)
         }
     }

@@ -74,7 +74,7 @@ package struct TimelineBuilder {
             // A follower that was cut off long before has not caused this election.
             guard followerLoss.at >= loss.at - TimelineBuilder.causeWindow else { continue }
             let suspicions = history.suspicions(of: loss.leader).filter { $0.suspectedAt > start }
-            guard let cause = FailoverCause.among(suspicions, lostAt: followerLoss.at, electedAt: leadership.elected)
+            guard let cause = LeaderSuspicion.among(suspicions, lostAt: followerLoss.at, electedAt: leadership.elected)
             else { continue }
             failure.reason = failure.reason ?? cause.reason
             // A slower node may read the leader's last message after this one has already suspected it.

@@ -1,7 +1,7 @@
 /// A suspicion of a leader. The history and the timelines find a failover's cause by this one rule, so that they agree.
 ///
 /// Times are in microseconds, on one clock.
-struct FailoverCause {
+struct LeaderSuspicion {
     /// A suspicion explains the loss of a leader only if it came at most this long before.
     private static let window = 2_000_000
 
@@ -17,7 +17,7 @@ struct FailoverCause {
     /// a candidate has none, so its first one until the election counts.
     ///
     /// - Parameter suspicions: oldest first.
-    static func among(_ suspicions: [FailoverCause], lostAt: Int, electedAt: Int) -> FailoverCause? {
+    static func among(_ suspicions: [LeaderSuspicion], lostAt: Int, electedAt: Int) -> LeaderSuspicion? {
         suspicions.last { (lostAt - window...lostAt).contains($0.suspectedAt) }
             ?? suspicions.first { $0.suspectedAt > lostAt && $0.suspectedAt <= electedAt }
     }
