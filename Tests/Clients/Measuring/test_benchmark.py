@@ -54,10 +54,11 @@ def test_table_shows_ranges_failures_and_the_best_result(results):
     assert tables.table(SECTIONS["network"], results).splitlines() == [
         "| Median (range) | Warren | RabbitMQ | NATS, not syncing | Lead over RabbitMQ |",
         "| --- | --- | --- | --- | --- |",
-        "| Window 100, messages/s | 30,000 (10,000–100,000) | 3,000, 1 of 2 failed | **160,000** | 10× |",
-        "| Window 100: median confirm, ms | 4 | **2, 1 of 2 failed** | 4 | 0.5× |", "",
+        "| Window 100, messages/s | 30,000 (10,000–100,000) | 3,000 | **160,000** | 10× |",
+        "| Window 100: median confirm, ms | 4 | **2** | 4 | 0.5× |", "",
         "Runs: 1 or 2 or 3, with `--seconds 3`. warren 1.0, rabbitmq 1.0, nats 1.0. 2 cores.", "",
-        "- `distant-window-100` failed on RabbitMQ: &lt;!-- end --&gt;"]
+        "*Window 100, messages/s* leaves out 1 of 2 runs on RabbitMQ: &lt;!-- end --&gt;.",
+        "*Window 100: median confirm, ms* leaves out 1 of 2 runs on RabbitMQ: &lt;!-- end --&gt;."]
     assert tables.losing_rows_table(results).splitlines()[2:] == [
         "| Network delay | Window 100, messages/s | 30,000 | NATS, not syncing: 160,000 |",
         "| Network delay | Window 100: median confirm, ms | 4 | RabbitMQ: 2 |"]
@@ -66,7 +67,7 @@ def test_table_shows_ranges_failures_and_the_best_result(results):
 def test_overlapping_ranges_are_a_tie_unless_the_medians_are_far_apart(results):
     results.add(make_run("distant-window-100", "rabbitmq", figures={"confirmed_per_s": 87_654, "median_ms": 2.02}))
     rate, latency = tables.table(SECTIONS["network"], results).splitlines()[2:4]
-    assert rate.endswith("| 45,000 (3,000–88,000), 1 of 3 failed | **160,000** | tie |")
+    assert rate.endswith("| 45,000 (3,000–88,000) | **160,000** | tie |")
     assert "**2.01 (2–2.02)" in latency
     results.add(make_run("distant-window-100", "rabbitmq", figures={"confirmed_per_s": 3_000, "median_ms": 2}))
     assert tables.table(SECTIONS["network"], results).splitlines()[2].endswith("| 10× |")
@@ -74,7 +75,7 @@ def test_overlapping_ranges_are_a_tie_unless_the_medians_are_far_apart(results):
 
 def test_table_counts_runs_that_lack_a_metric(results):
     results.add(make_run("distant-window-100", "warren", figures={"confirmed_per_s": 20_000}))
-    assert "| 4, 1 of 4 not measured |" in tables.table(SECTIONS["network"], results)
+    assert "median confirm, ms* leaves out 1 of 4 runs on Warren." in tables.table(SECTIONS["network"], results)
 
 
 def test_caption_omits_conditions_that_the_page_already_states(results):

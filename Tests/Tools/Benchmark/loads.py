@@ -49,9 +49,11 @@ class RunSettings:
 
 
 def describe_violations(integrity: dict[str, Any]) -> str:
-    kinds = ("lost", "unconfirmed", "duplicates_unexplained", "reordered", "corrupt", "foreign")
-    found = ", ".join(f"{integrity[kind]} {kind.replace('_', ' ')}" for kind in kinds if integrity[kind])
-    return f"the check of the messages failed: {found or integrity['offsets']}"
+    kinds = {"lost": "lost", "unconfirmed": "never confirmed", "duplicates_unexplained": "duplicated",
+             "reordered": "reordered", "corrupt": "damaged", "foreign": "never published"}
+    found = [f"{count:,} {'message was' if count == 1 else 'messages were'} {words}"
+             for kind, words in kinds.items() if (count := integrity[kind])]
+    return ", ".join(found) or f"the offsets were wrong: {integrity['offsets']}"
 
 
 def integer_option(case: Case, name: str, default: int) -> int:

@@ -31,16 +31,19 @@ def formatted_median(samples: list[float]) -> str:
 
 
 def cell(row: Row, runs: list[Run]) -> str:
-    parts = []
-    if samples := values(row, runs):
-        low, high = format_number(
-            min(samples), significant_digits(samples)), format_number(max(samples), significant_digits(samples))
-        parts.append(formatted_median(samples) + (f" ({low}–{high})" if low != high else ""))
-    if failed := sum(bool(run.failure) for run in runs):
-        parts.append(f"{failed} of {len(runs)} failed")
-    if missing := len(runs) - len(samples) - failed:
-        parts.append(f"{missing} of {len(runs)} not measured")
-    return ", ".join(parts) or "not measured"
+    if not (samples := values(row, runs)):
+        return "–"
+    low, high = (format_number(value, significant_digits(samples)) for value in (min(samples), max(samples)))
+    return formatted_median(samples) + (f" ({low}–{high})" if low != high else "")
+
+
+def omissions(subject: str, runs: list[Run], counted: int) -> list[str]:
+    """A sentence about the runs that a figure leaves out, if there are any."""
+    if counted == len(runs):
+        return []
+    reasons = join_distinct((html.escape(run.failure, quote=False) for run in runs if run.failure), "; ")
+    return [f"*{subject}* leaves out {len(runs) - counted} of {len(runs)} runs on {BROKERS[runs[0].broker]}"
+            + (f": {reasons}." if reasons else ".")]
 
 
 def lead_factor(row: Row, broker: str, results: Results) -> float | None:
@@ -101,16 +104,15 @@ def table(section: Section, results: Results, page_text: str = "") -> str:
     head = ["Median (range)", *(BROKERS[broker] for broker in brokers)]
     head += ["Lead over RabbitMQ"] if "rabbitmq" in brokers else []
     lines = [head, ["---"] * len(head), *(row_cells(row, brokers, results) for row in section.rows)]
-    return markdown(lines, series, page_text)
+    notes = [note for row in section.rows for broker in brokers for one in [results.series(row.case.name, broker)]
+             for note in omissions(row.title, one, len(values(row, one)))]
+    return markdown(lines, series, notes, page_text)
 
 
-def markdown(lines: list[list[str]], series: list[list[Run]], page_text: str = "") -> str:
-    """A table, followed by the conditions and the failures of its runs."""
-    runs = [run for one in series for run in one]
-    failures = join_distinct((f"- `{run.case}` failed on {BROKERS[run.broker]}: {html.escape(run.failure, quote=False)}"
-                         for run in runs if run.failure), "\n")
+def markdown(lines: list[list[str]], series: list[list[Run]], notes: list[str], page_text: str = "") -> str:
+    """A table, followed by the conditions of its runs and by the notes."""
     text = "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
-    return "\n\n".join(filter(None, [text, caption(series, page_text), failures]))
+    return "\n\n".join(filter(None, [text, caption(series, page_text), "\n".join(notes)]))
 
 
 def losing_rows_table(results: Results, published: str = "") -> str:

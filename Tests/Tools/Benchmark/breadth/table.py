@@ -3,7 +3,7 @@ from statistics import median
 
 from ..plan import AMQP_BROKERS, BROKERS
 from ..results import Results
-from ..tables import format_number, markdown
+from ..tables import format_number, markdown, omissions
 from .scenarios import Scenario
 
 LEGEND = ("Times are medians in µs per item, at the large size unless the column says otherwise. Growth is the time "
@@ -37,4 +37,5 @@ def table(operations: dict[str, Scenario], results: Results) -> str:
     head = ["Operation", "Large N", "Small", "Large", "Growth", "CPU", "CPU growth", "Client"]
     head += [title for peer in peers for title in (BROKERS[peer], "Its CPU", "Ratio")]
     rows = [row_cells(name, scenario, peers, results) for name, scenario in operations.items()]
-    return f"{LEGEND}\n\n{markdown([head, ['---'] * len(head), *rows], series)}"
+    notes = [note for runs in series for note in omissions(runs[0].case, runs, sum(not run.failure for run in runs))]
+    return f"{LEGEND}\n\n{markdown([head, ['---'] * len(head), *rows], series, notes)}"
