@@ -142,10 +142,10 @@ class TestRoutineWork:
 
 def test_replace_a_lost_machine(deployment):
     deployment.kill(3)
-    forget, *rest = RUNBOOKS["Replace a lost machine"]
+    [forget] = RUNBOOKS["Replace a lost machine"]
     deployment.run(forget)
     deployment.prepare_fourth_node(without=3)
-    deployment.run(*rest)
+    deployment.run(*CLUSTERING_COMMANDS["Add a node"])
     assert member_names(deployment) == {"warren-1", "warren-2", "warren-4"}
     assert_healthy(deployment, FIRST)
 
