@@ -8,7 +8,7 @@ import time
 
 import pytest
 from broker import Management, path
-from manual import code_blocks, sections
+from manual import DOCS, code_blocks, sections
 from single import ROOT
 from waiting import wait_for
 
@@ -96,7 +96,12 @@ def test_the_programs_continue_while_their_node_has_a_fault(programs, cluster, n
 
 
 def test_the_python_programs_use_no_private_names():
-    assert re.findall(r"\._\w+", "".join(code_blocks("".join(GUIDE.values()), "python"))) == []
+    programs = [program for file in DOCS.rglob("*.md") for program in code_blocks(file.read_text(), "python")]
+    assert re.findall(r"\._\w+", "".join(programs)) == []
+
+
+def test_no_page_uses_the_connection_that_pika_deprecates():
+    assert [file.name for file in DOCS.rglob("*.md") if "pika.BlockingConnection" in file.read_text()] == []
 
 
 def test_the_consumer_gets_a_failed_job_again_and_outlives_its_queue(start, cluster, name, tmp_path):

@@ -11,7 +11,7 @@ from waiting import waiter
 
 RECIPES = sections("work-queues")["Recipes"]
 POLICIES = dict(zip(["order", "fairness", "rate"], code_blocks(RECIPES, "sh"), strict=True))
-PROGRAMS = dict(zip(["pika", "celery"], code_blocks(RECIPES, "python"), strict=True))
+PROGRAMS = dict(zip(["aio-pika", "celery"], code_blocks(RECIPES, "python"), strict=True))
 # Celery with typical settings: the worker itself waits for a countdown, and prefetches several tasks.
 PLAIN_CELERY = PROGRAMS["celery"].replace("(base=DelayedTask)", "").replace("multiplier=1", "multiplier=8")
 JOBS = [f"{customer} {step}" for customer in ("ada", "bob") for step in range(3)]
@@ -47,15 +47,15 @@ PIPELINE, RECURRING, OUTBOX = zip(code_blocks(DUPLICATES, "sh"), code_blocks(DUP
 # Reports each confirmed publish, and kills the program right after the one with the body CRASH.
 PUBLISHES = """
 import os, signal
-from pika.adapters.blocking_connection import BlockingChannel
+from aio_pika import Exchange
 CRASH = {crash!r}
-def publish(channel, exchange, key, body, *arguments, publish=BlockingChannel.basic_publish, **options):
-    publish(channel, exchange, key, body, *arguments, **options)
-    text = body if isinstance(body, str) else body.decode()
+async def publish(exchange, message, *arguments, publish=Exchange.publish, **options):
+    await publish(exchange, message, *arguments, **options)
+    text = message.body.decode()
     print(text, flush=True)
     if text == CRASH:
         os.kill(os.getpid(), signal.SIGKILL)
-BlockingChannel.basic_publish = publish
+Exchange.publish = publish
 """
 
 
@@ -93,7 +93,7 @@ class Guide:
         """Publishes JOBS with this program, and returns its worker."""
         self.worker_started = time.monotonic()
         program = self.start(self.save(source, WORK.format(faults=faults)))
-        if source == PROGRAMS["pika"]:
+        if source == PROGRAMS["aio-pika"]:
             return program
         program.finish(TIMEOUT)
         self.worker_started = time.monotonic()
@@ -162,7 +162,7 @@ def test_recipe_enforces_order_fairness_or_rate(guide, client, recipe):
 @pytest.mark.parametrize("recipe", POLICIES)
 def test_job_of_a_stalled_worker_is_redelivered(guide, recipe):
     guide.run(with_value(POLICIES[recipe], "consumer-timeout", 500))
-    worker = guide.work(PROGRAMS["pika"], {"ada 0": "stall(job)"})
+    worker = guide.work(PROGRAMS["aio-pika"], {"ada 0": "stall(job)"})
     assert worker.line() == "ada 0"
     assert sorted(body.decode() for body in bodies(guide.take("jobs", 6))) == JOBS
     assert worker.process.poll() is None

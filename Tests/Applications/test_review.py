@@ -54,14 +54,14 @@ def test_the_programs_of_the_manual_get_no_finding(tmp_path, language, file):
 
 @pytest.mark.parametrize("removed, finding", [
     (None, None),
-    pytest.param("channel.confirm_delivery()", "no_confirms", marks=pytest.mark.long),
-    pytest.param("pika.exceptions.AMQPError", "no_reconnection", marks=pytest.mark.long)])
+    pytest.param(r"\S.*# Confirms", "no_confirms", marks=pytest.mark.long),
+    pytest.param(r"(?<=except )Exception", "no_reconnection", marks=pytest.mark.long)])
 def test_manual_example_passes_only_with_its_confirms_and_retries(tmp_path, removed, finding):
     text = page("testing-applications")
     source = code_blocks(text, "python")[0]
-    (tmp_path / "test_orders.py").write_text(source.replace(removed, "()") if removed else source)
+    (tmp_path / "test_orders.py").write_text(re.sub(removed, "()", source) if removed else source)
     options, words = re.fullmatch(r"warren chaos run (.*) -- (.*)\n?", code_blocks(text, "sh")[0]).groups()
-    run = Run(tmp_path, options, *words.split())
+    run = Run(tmp_path, options, *words.split(), "-W", "error::DeprecationWarning")
     assert run.status == run.review["command_exit_code"] == (1 if removed else 0)
     assert list(run.findings.values()) == ([[finding]] if removed else [])
     assert re.search(r"exited with \d after [1-9]\d* fault", run.output)
