@@ -11,7 +11,7 @@ struct CheckCommand: NodeCommand {
             quorum  Every queue has a leader and would keep its majority without this node.
             alarms  No memory or disk alarm is active.
             ports   Every configured listener is open.
-            config  No listener is closed, and no restriction is ignored.
+            config  No listener is closed, and no setting is ignored.
 
             The exit status is 0 if the check passes, 1 if it fails, and 69 if the node is unreachable. A failed check \
             prints the reason. During a rolling restart, wait for 'ready' on the restarted node, then for 'quorum' \

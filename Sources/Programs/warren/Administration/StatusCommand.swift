@@ -9,9 +9,8 @@ struct StatusCommand: ReadingCommand {
         discussion: """
             The last two lines give the remaining fault tolerance and a summary. The exit status is 0 only if the \
             cluster is healthy: every node is up, connected to all others and has its replicas, no listener is \
-            closed, no restriction of access is misspelt, every queue has a leader, and no replica of a stream \
-            lacks messages. This covers all queues, although the table shows only one page. Resource alarms are \
-            reported, but do not change the exit status.
+            closed, every queue has a leader, and no replica of a stream lacks messages. This covers all queues, \
+            although the table shows only one page. Resource alarms are reported, but do not change the exit status.
             """)
 
     @OptionGroup var connection: NodeOptions
