@@ -1,29 +1,12 @@
 """Runs the manual's commands for the local cluster, taken from their pages."""
 import os
-import pathlib
 import re
-import subprocess
-import sys
 
 import pytest
-from manual_site import code_blocks, sections
-from single import BINARY
+from manual import code_blocks, sections
+from manual_shell import run
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="a network namespace for the default ports needs root")
-
-
-def run(commands, tmp_path):
-    (tmp_path / "warren").symlink_to(BINARY)
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")} | {
-        "WARREN_CLUSTER_DIR": str(tmp_path / "cluster"), "HOME": str(tmp_path),
-        "PATH": f"{tmp_path}:{pathlib.Path(sys.executable).parent}:{os.environ['PATH']}"}
-    script = "set -e; ip link set lo up; trap 'warren local down; rm -rf cluster' EXIT\n" + "".join(commands)
-    done = subprocess.run(
-        ["unshare", "--net", "bash", "-c", script], cwd=tmp_path, env=environment, capture_output=True, text=True,
-        timeout=300, check=False)
-    print(done.stdout)
-    assert done.returncode == 0, done.stderr
-    return done
 
 
 def test_tutorial_commands_succeed(tmp_path):
