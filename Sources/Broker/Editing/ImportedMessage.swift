@@ -19,7 +19,7 @@ package struct ImportedMessage: Sendable {
     package private(set) var content: RestoredMessage
     package let claims: [MessageClaim]
 
-    /// - Parameter isTrusted: see ``Access/mayImpersonate``.
+    /// - Parameter isTrusted: see ``Gateway/Access/mayImpersonate``.
     /// - Throws: if no publisher could have sent the message.
     package init(
         _ envelope: Bytes, due: WallTime, now: WallTime, id: PublishingID, into queue: QueueRecord, isTrusted: Bool

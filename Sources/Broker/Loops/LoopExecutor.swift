@@ -11,7 +11,7 @@ package protocol LoopExecutor: Sendable {
     func schedule(after delay: Interval, _ action: @escaping () -> Void)
     var instant: Instant { get }
     var wallTime: WallTime { get }
-    /// See ``BrokerNode/newSecret()``.
+    /// See ``Gateway/BrokerNode/newSecret()``.
     func newSecret() -> String
     func newSeed() -> UInt64
 }

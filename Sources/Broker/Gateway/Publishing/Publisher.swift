@@ -162,7 +162,7 @@ package final class Publisher: PublisherPart {
 
     /// Validates and records the properties. Reading pauses if a large body has to wait for a memory reservation.
     ///
-    /// - Parameter hasBody: false if the body is still to come. The adapter then extends the `reservation` as it arrives.
+    /// - Parameter hasBody: false if the body is still to come. The adapter extends the `reservation` as it arrives.
     package func describe(
         _ scan: PropertyScan, _ properties: UnsafeRawBufferPointer, bodySize: Int, hasBody: Bool = true
     ) throws(Refusal) {
