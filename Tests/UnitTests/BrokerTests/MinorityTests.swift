@@ -32,6 +32,23 @@ import Topology
         #expect(client.read() == ["ack 1"])
     }
 
+    @Test(arguments: [0, 1]) func aRepeatedDeclarationSeesADeletionAlthoughTheQueueStillAnswers(loop: Int) {
+        let cluster = TestCluster(loops: 2)
+        let (client, other) = (TestClient.open(cluster, loop: loop), TestClient.open(cluster))
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        _ = client.read()
+        cluster[1].heldMetadataChecks = []
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        #expect(client.read() == [])
+        let checks = cluster[1].heldMetadataChecks ?? []
+        cluster[1].heldMetadataChecks = nil
+        other.send(.queueDelete(QueueDelete(queue: "q")))
+        #expect(other.read() == ["delete-ok 0"])
+        for answer in checks { answer(true) }
+        #expect(client.read() == ["declare-ok q 0 0"])
+        #expect(cluster[1].topology.queue("q", vhost: "/") != nil)
+    }
+
     /// Returns a client that has declared the queues `old` and `new`. Only `old` is bound, to `amq.fanout`, and that
     /// exchange also leads to `amq.direct`.
     private func openBindingClient(_ cluster: TestCluster) -> TestClient {

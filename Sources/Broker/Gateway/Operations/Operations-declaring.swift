@@ -71,6 +71,8 @@ extension Operations {
                 difference(of: existing, from: request) == nil, !existing.losesClassicDefaults(to: arguments.arguments),
                 !isOnUnreachableNode(existing)
             else { return create(request, arguments, answer) }
+            // The queue's own majority can outlive its deletion, so its counts do not prove that it exists.
+            if !existing.isTransient { try requireCurrentMetadata() }
             replyWithCounts(existing, request, arguments, retry: TakeoverRetry(), answer)
         }
     }
