@@ -156,6 +156,27 @@ import Topology
         #expect(cluster[1].topology.queue("q", vhost: "/")?.members == [NodeID(1), NodeID(2), NodeID(3)])
     }
 
+    @Test func aLinksImplicitDeclarationSeesADeletion() {
+        let cluster = TestCluster(nodes: 2)
+        let client = TestClient.open(cluster, node: 2)
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        #expect(client.read() == ["declare-ok q 0 0"])
+        let old = cluster[2].topology
+        cluster.change(.deleteQueue(vhost: "/", name: "q", expected: nil))
+        cluster[2].pinnedTopology = old
+        cluster[2].isCurrent = {
+            cluster[2].pinnedTopology = nil
+            return true
+        }
+        let access = Access(cluster[2].gateway, Principal(name: "guest", tags: []), vhost: "/")
+        var isDeclared = false
+        Operations(access, within: .seconds(5)).declareIfMissing(queue: "q") {
+            if case .success = $0 { isDeclared = true }
+        }
+        cluster.tick(100)
+        #expect(isDeclared && cluster[1].topology.queue("q", vhost: "/") != nil)
+    }
+
     /// The queue was deleted while the client's node was partitioned.
     @Test func declarationIsNotAnsweredFromStaleMetadata() {
         let cluster = TestCluster(nodes: 2)

@@ -142,14 +142,8 @@ class AMQP10Link {
 
     /// Declares a durable queue for a version 1 address, unless the queue exists.
     func declareIfMissing(_ name: String, then next: @escaping () -> Void) {
-        guard !session.channel.access.hasQueue(named: name), ReplyAddress(name: name) == nil else { return next() }
-        perform({ $0.declare(QueueRequest(name, durable: true), $1) }) { [self] result in
-            // The queue may have been declared with other arguments through another node, and is usable anyway.
-            guard case .failure(let refusal) = result, !session.channel.access.hasQueue(named: name) else {
-                return next()
-            }
-            fail(AMQP10Error(refusal))
-        }
+        guard ReplyAddress(name: name) == nil else { return next() }
+        require({ $0.declareIfMissing(queue: name, $1) }) { next() }
     }
 
     func parse(_ terminus: Terminus) throws(AMQP10Error) -> AMQP10Address? {

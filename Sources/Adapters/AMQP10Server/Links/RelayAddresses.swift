@@ -59,9 +59,6 @@ final class RelayAddresses {
         guard case .declaredQueue(let name)? = lastAddress?.address else {
             return operations.checkPublishing(to: "", key: queue, finish)
         }
-        operations.declare(QueueRequest(name, durable: true)) { result in
-            // The queue may have been declared differently through another node.
-            finish(operations.access.hasQueue(named: name) ? .success(()) : result.map { _ in })
-        }
+        operations.declareIfMissing(queue: name, finish)
     }
 }

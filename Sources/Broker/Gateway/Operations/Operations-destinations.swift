@@ -32,6 +32,20 @@ extension Operations {
         }
     }
 
+    /// Declares a durable queue, unless one of that name exists with whatever arguments.
+    package func declareIfMissing(queue name: String, _ answer: @escaping Answer<Void>) {
+        attempt(answer) { () throws(Refusal) in
+            guard let existing = topology.queue(name, vhost: vhost) else {
+                return declare(QueueRequest(name, durable: true)) { result in
+                    // The queue may have been declared differently through another node, and is usable anyway.
+                    answer(access.hasQueue(named: name) ? .success(()) : result.map { _ in })
+                }
+            }
+            if !existing.isTransient { try requireCurrentMetadata() }
+            answer(.success(()))
+        }
+    }
+
     /// Lists the bindings between an exchange and a destination that have this key.
     package func findBindings(
         from source: String, to destination: BindingDestination, key: Bytes, _ answer: @escaping Answer<[Binding]>
