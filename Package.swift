@@ -257,8 +257,8 @@ add(
         module(
             "Bench",
             [
-                "AMQP", "AMQP10", "AMQPClient", "MQTT", "ManagementFormat", "Primitives", "STOMP", "StreamProtocol",
-                nioCore, nioPosix, histogram,
+                "AMQP", "AMQP10", "AMQPClient", "MQTT", "ManagementFormat", "Networking", "Primitives", "STOMP",
+                "StreamProtocol", nioCore, nioPosix, histogram,
             ]),
         module(
             "FaultProbes",

@@ -22,10 +22,7 @@ extension AMQPConnection {
             .channelOption(.writeBufferWaterMark, value: .init(low: 256 << 10, high: 1 << 20))
             .channelInitializer { channel in channel.eventLoop.makeCompletedFuture { try self.attach(to: channel) } }
             .connect(host: settings.host, port: settings.port)
-            .whenFailure { error in
-                let attempts = error as? NIOConnectionError
-                self.end(.connectFailed("\(attempts?.connectionErrors.first?.error ?? attempts?.dnsAError ?? error)"))
-            }
+            .whenFailure { self.end(.connectFailed("\(NetworkFailure($0))")) }
     }
 
     /// Connects, negotiates and opens the virtual host.

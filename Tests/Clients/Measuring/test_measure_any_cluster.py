@@ -14,7 +14,7 @@ from machine import needs_root
 from measuring import ReferencePublisher, measuring
 from namespaces import Machines, in_namespace
 from peers import RabbitMQCluster, WarrenCluster
-from single import free_port
+from single import BINARY, free_port
 from waiting import wait_for
 
 pytestmark = needs_root
@@ -152,3 +152,10 @@ def test_a_node_that_stays_frozen_causes_no_loss(tmp_path, broker):
         measurement.await_line("ended by --patience")
         status, results = measurement.finish()
     assert (status, results["lost"], results["unchecked"]) == (0, 0, 0), measurement.output
+
+
+@pytest.mark.parametrize("command", ["measure --for 1", "bench --seconds 1"])
+def test_a_closed_port_is_explained_in_plain_words(command):
+    done = subprocess.run(
+        [BINARY, *command.split(), "--amqp", f"127.0.0.1:{free_port()}"], capture_output=True, text=True, check=False)
+    assert done.returncode != 0 and done.stderr.endswith("cannot connect: connection refused\n")

@@ -1,6 +1,7 @@
 import AMQPClient
 import NIOCore
 import NIOPosix
+import Networking
 import Primitives
 
 /// The socket, the buffers and the pending request of a measuring client. A subclass adds one wire protocol. A client
@@ -48,7 +49,7 @@ class ClientSocket: ConnectionEvents, ChannelInboundHandler, @unchecked Sendable
                     connected()
                     flush()
                 } catch {
-                    end("cannot connect: \((error as? NIOConnectionError)?.connectionErrors.first?.error ?? error)")
+                    end("cannot connect: \(NetworkFailure(error))")
                 }
             }
     }
