@@ -36,6 +36,9 @@ QUEUES = {
 }
 LOCAL_LEADER = {"x-queue-leader-locator": "client-local"}
 ONE_REPLICA = LOCAL_LEADER | {"x-quorum-initial-group-size": 1}
+PREFETCH = 32
+# Only these releases reserved messages for a fast worker beyond its prefetch count.
+WITH_LOOKAHEAD = ["14ccc383-transit", "0.5.0-transit"]
 
 
 def commit(node, queue, bodies):
@@ -185,7 +188,7 @@ def pause_third_node(cluster, third):
 
     def work(queue):
         worker = cluster[2].connect().channel()
-        worker.basic_qos(prefetch_count=32)
+        worker.basic_qos(prefetch_count=PREFETCH)
         for method, _, _ in worker.consume(queue):
             time.sleep(0.005)
             worker.basic_ack(method.delivery_tag)
@@ -215,6 +218,8 @@ def check(cluster, is_restored):
     channel = open_channel(node)
     for prefix in PREFIXES:
         check_queues(node, channel, prefix, notes, is_restored)
+        if not is_restored:
+            check_fast_worker(node, prefix + "fast", notes[prefix + "fast"], cluster.folder in WITH_LOOKAHEAD)
     assert_equal("the transactions", (browse_payloads(node, "shares"), ready_count(node, "large-shares")),
                  (["t1", "t2", "t3"], 2500))
     assert_equal("the queue that was full for a requeue", browse_payloads(node, "fitting"), ["f1", "f2"])
@@ -260,13 +265,12 @@ def check_queues(node, channel, prefix, notes, is_restored):
         assert_equal(
             f"{prefix}full", wait_for(lambda: browse_payloads(node, prefix + "full"), what=f"'{body}'"), [body])
         channel.basic_get(prefix + "full", auto_ack=True)
-    check_fast_worker(node, prefix + "fast", notes[prefix + "fast"])
     wait_for(lambda: not node.get("warren/moves")["count"], what="the joining replicas")
     assert_equal(f"the replicas of {prefix}joining", len(node.get(f"queues/%2F/{prefix}joining")["online"]), 2)
     expect_deliveries("joining", "copied")
 
 
-def check_fast_worker(node, queue, done):
+def check_fast_worker(node, queue, done, has_lookahead):
     """Checks that the worker's unacknowledged and reserved messages are redelivered.
 
     Messages whose acknowledgements were not yet in the log may be redelivered too.
@@ -280,7 +284,8 @@ def check_fast_worker(node, queue, done):
     first, marked_count = jobs[0][0], sum(is_marked for _, is_marked in jobs)
     assert_equal(
         f"the jobs of {queue}", (count, jobs), (JOBS - first, [(first + n, n < marked_count) for n in range(300)]))
-    assert 32 < marked_count < 300 and first <= done <= first + marked_count, \
+    expected_counts = range(PREFETCH + 1, 300) if has_lookahead else range(1, PREFETCH + 1)
+    assert marked_count in expected_counts and first <= done <= first + marked_count, \
         f"{queue} has reserved {marked_count} from {first} on"
 
 
