@@ -15,7 +15,7 @@ DAY = 86_400
 
 
 def kind_of(folder):
-    """The part of a folder's name after the release: "protocols", "work", "transit", "tails" or nothing."""
+    """The part of a folder's name after the release: "protocols", "work", "transit" and so on, or nothing."""
     return folder.partition("-")[2]
 
 
@@ -38,6 +38,8 @@ class StoredCluster(Cluster):
                     "mqtt.max_session_expiry_interval_seconds=infinity", only=node)
             if kind_of(folder) == "work":
                 self.configure(f"node_tags.az=zone-{number}", "segment_size=4MiB", only=node)
+        if kind_of(folder) == "staged":
+            self.configure("mqtt.max_queued_messages=3")
         # A needless election on a busy machine would mark messages as redelivered.
         self.configure("cluster.failure_timeout=2000")
 
@@ -72,12 +74,15 @@ class StoredCluster(Cluster):
         folder = STORED_DATA_DIRECTORY / self.folder
         subprocess.run(
             ["tar", "-C", self.directory, "--no-same-owner", *options, "-xJf", folder / "data.tar.xz"], check=True)
+        self.shift_clocks(int((folder / "written").read_text()) + DAY - int(time.time()))
+
+    def shift_clocks(self, seconds):
+        """Takes effect when the nodes start."""
         library = self.directory / "clock.so"
         subprocess.run(
             [shutil.which("clang") or "cc", "-shared", "-fPIC", "-o", library, STORED_DATA_DIRECTORY / "clock.c",
              "-ldl"], check=True)
-        shift = int((folder / "written").read_text()) + DAY - int(time.time())
-        self.environment |= {"LD_PRELOAD": str(library), "CLOCK_SHIFT": str(shift)}
+        self.environment |= {"LD_PRELOAD": str(library), "CLOCK_SHIFT": str(seconds)}
 
     def load_definitions(self):
         if (file := self.directory / "definitions.json").exists():

@@ -6,10 +6,12 @@ import sys
 import tempfile
 import time
 
-from stored import fill, protocols, tails, transit, work
+from stored import fill, protocols, staged, tails, transit, work
 from stored.compare import to_canonical_json, without_members
 from stored.look import capture_state
 from stored.nodes import STORED_DATA_DIRECTORY, StoredCluster, kind_of
+
+MODULES = {"protocols": protocols, "work": work, "transit": transit, "tails": tails, "staged": staged}
 
 
 def record(folder, scratch):
@@ -18,20 +20,21 @@ def record(folder, scratch):
         sys.exit(f"{target} exists already")
     if kind:
         cluster.configure("shards=4")
-        cluster.configure(f"sync_delay_file={cluster[2].directory / 'sync-delay'}", only=cluster[2])
+        for node in cluster.nodes:
+            cluster.configure(f"sync_delay_file={node.directory / 'sync-delay'}", only=node)
     else:
         shutil.copy(STORED_DATA_DIRECTORY / "definitions.json", cluster.directory)
         cluster.load_definitions()
     with cluster:
         if kind:
-            {"protocols": protocols, "work": work, "transit": transit, "tails": tails}[kind].fill(cluster)
+            MODULES[kind].fill(cluster)
         else:
             # Replace a data directory, so that the metadata has a record of a replaced one.
             cluster[2].kill()
             shutil.rmtree(cluster[2].directory / "data")
             cluster[2].start()
             ledger, _holders = fill.fill(cluster)
-        if kind not in ("transit", "tails"):
+        if kind not in ("transit", "tails", "staged"):
             cluster.warren("backup", cluster.directory / "backup")
             cluster.shut_down()
     target.mkdir()
@@ -69,6 +72,6 @@ def record_expectations(folder, scratch):
 
 if __name__ == "__main__":
     if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
-        sys.exit("usage: python -m stored.record VERSION[-protocols|-work|-transit|-tails]")
+        sys.exit("usage: python -m stored.record VERSION[-protocols|-work|-transit|-tails|-staged]")
     with tempfile.TemporaryDirectory() as directory:
         record(sys.argv[1], pathlib.Path(directory))
