@@ -38,6 +38,7 @@ package final class CurrentPublish: PublisherPart {
     }
 
     /// Validates and records the properties.
+    @inline(__always)
     func describe(
         _ scan: PropertyScan, _ properties: UnsafeRawBufferPointer, bodySize: Int
     ) throws(Refusal) {

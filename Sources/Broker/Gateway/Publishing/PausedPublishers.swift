@@ -18,6 +18,7 @@ final class PausedPublishers {
 
     /// Renews the work budget, and schedules the resumption of the paused publishers that can continue.
     func renewBudgetAndResume() {
+        let gateway = gateway
         gateway.flushing.workBudget.renew()
         gateway.largeBodies.unflushed = 0
         guard !publishers.isEmpty, !isResumptionScheduled else { return }
@@ -26,7 +27,7 @@ final class PausedPublishers {
         guard paused.contains(where: { $0.mayContinue() }) else { return }
         isResumptionScheduled = true
         // The pause begins after the rest of this flush, which may take longer than the pause itself.
-        gateway.node.schedule(after: .zero) { [gateway] in
+        gateway.node.schedule(after: .zero) {
             gateway.node.schedule(after: Self.resumeDelay) { gateway.pausedPublishers.resume() }
         }
     }

@@ -152,9 +152,10 @@ package final class QueueHandles {
     private func flush(_ handle: QueueHandle, _ messages: inout [(NodeID, ClientMessage)]) {
         guard let leader = handle.client.leader else { return }
         handle.withdrawUnawaited()
+        let node = node
         let budget = node.commandBudget(to: leader)
         handle.client.flush(budget: budget ?? 0, into: &messages)
-        for (node, message) in messages { self.node.send(message, group: handle.group, to: node) }
+        for (recipient, message) in messages { node.send(message, group: handle.group, to: recipient) }
         messages.removeAll(keepingCapacity: true)
         if !handle.pendingTraces.isEmpty { handle.reportTraces() }
         guard handle.client.needsFlush else { return }
