@@ -36,8 +36,8 @@ enum Arrows {
             "ManagementClient",
         ],
         "Bench": [
-            "Primitives", "ManagementFormat", "AMQP", "AMQP10", "AMQPClient", "MQTT", "STOMP", "StreamLog",
-            "StreamProtocol",
+            "Primitives", "ManagementFormat", "AMQP", "AMQP10", "AMQPClient", "MQTT", "Networking", "STOMP",
+            "StreamLog", "StreamProtocol",
         ],
         "FaultProbes": [
             "Primitives", "ManagementClient", "ManagementFormat", "AMQP", "AMQPClient", "Bench", "LocalCluster", "MQTT",
