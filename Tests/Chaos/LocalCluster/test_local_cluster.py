@@ -337,6 +337,9 @@ def test_disk_fault_ends_when_another_command_removes_the_disk_image(user):
 @needs_root
 def test_a_killed_run_under_sudo_leaves_no_mount(user):
     with user.start_sudo("chaos", "run", "--faults", "fill-disk", "--calm", 60, "--", "sleep", 5) as process:
-        next(line for line in process.stdout if "nodes are ready" in line)
+        output = ""
+        while "nodes are ready" not in output:
+            assert (line := process.stdout.readline()), output
+            output += line
         process.kill()
     wait_for(lambda: user.processes() == {} and list(user.home.iterdir()) == [])
