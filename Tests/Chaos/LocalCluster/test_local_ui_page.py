@@ -109,9 +109,11 @@ def ui(page, ui_server):
 
 
 def test_the_buttons_of_a_node_act_on_its_process(ui):
+    node = await_agreement(ui)
     for fault, role, state_code, repair in [
             ("Kill", "killed", "Z", "Start"), ("Pause", "paused", "T", "Resume"), ("Stop", "stopped", "Z", "Start")]:
-        node = await_agreement(ui)
+        # The leadership returns to this node. If that happened later, the next fault would hit a follower.
+        ui.until(lambda: await_agreement(ui) == node)
         process = pid(node)
         ui.operate(f"{fault} warren-{node}")
         await_role(ui, node, role)
