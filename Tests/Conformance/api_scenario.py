@@ -121,8 +121,7 @@ class Scenario:
             health/checks/ready-to-serve-clients health/checks/below-node-connection-limit
             health/checks/metadata-store/initialized health/checks/metadata-store/initialized/with-data
             health/checks/protocol-listener/amqp health/checks/protocol-listener/none health/checks/port-listener/1
-            health/checks/certificate-expiration/1/days
-            health/checks/quorum-queues-without-elected-leaders/all-vhosts""".split()}
+            health/checks/certificate-expiration/1/days""".split()}
         templates = """
             nodes/NODE nodes/NODE/memory nodes/gone vhosts/HOST vhosts/HOST/permissions vhosts/HOST/topic-permissions
             vhosts/HOST/connections vhosts/HOST/channels vhosts/gone vhosts/gone/connections vhosts/gone/channels
@@ -163,6 +162,10 @@ class Scenario:
         answers = {"GET " + name: self.http.request("GET", address) for name, address in addresses.items()}
         for name in ("overview", "whoami", "vhosts", "users", "nodes", "policies", "connections", "definitions"):
             answers[f"GET {name} as USER"] = self.own.request("GET", name)
+        # This check also sees other tests' queues, which have no leader for a moment when they are new.
+        check = "health/checks/quorum-queues-without-elected-leaders/all-vhosts"
+        answers["GET " + check] = wait_for(
+            lambda: (answer := self.http.request("GET", check))[0] == 200 and answer, what="a leader for every queue")
         return answers, {node: "NODE", own_connections: "CONNECTION"}
 
     def changes(self):
