@@ -30,6 +30,11 @@ def test_case_and_section_names_are_unique():
     assert not CASES.keys() & SECTIONS.keys()
 
 
+def test_only_everyday_loads_have_a_figure_for_classic_queues():
+    """The other loads declare quorum queues."""
+    assert all(case.is_everyday for case in CASES.values() if "classic" in case.brokers)
+
+
 def test_sections_share_cases_and_cases_share_clusters():
     brokers = ["warren", "nats"]
     assert select(["headline"], brokers)[CASES["window-100"]] == ["warren"]

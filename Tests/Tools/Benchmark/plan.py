@@ -63,7 +63,8 @@ class Section:
 
 
 def window_row(size: int) -> Row:
-    return Row(f"Window {size:,}, messages/s", Case(f"window-{size}", f"--window {size}", tuple(BROKERS)))
+    brokers = (*SYNCING_BROKERS, "nats", "lavinmq")
+    return Row(f"Window {size:,}, messages/s", Case(f"window-{size}", f"--window {size}", brokers))
 
 
 def with_network_delay(row: Row) -> Row:
