@@ -1,14 +1,13 @@
 """The data directories and backups of each release open without loss. stored/README.md describes the folders."""
 import pytest
 
-from stored import compare, protocols, staged, tails, transit, work
+from stored import compare
 from stored.checks import wait_for
 from stored.nodes import STORED_DATA_DIRECTORY, StoredCluster, kind_of
+from stored.record import MODULES
 
 FOLDERS = sorted(path.parent.name for path in STORED_DATA_DIRECTORY.glob("*/data.tar.xz"))
-CHECKS = {
-    "": compare.check, "protocols": protocols.check, "work": work.check, "transit": transit.check, "tails": tails.check,
-    "staged": staged.check}
+CHECKS = {"": compare.check} | {kind: module.check for kind, module in MODULES.items()}
 # In these releases, a queue without a type was a quorum queue.
 QUORUM_BY_DEFAULT = ["04d94fc", "44f6770", "32bca639"]
 
