@@ -18,6 +18,7 @@ final class PausedPublishers {
 
     /// Renews the work budget, and schedules the resumption of the paused publishers that can continue.
     func renewBudgetAndResume() {
+        // Each use of the unowned property would retain and release it.
         let gateway = gateway
         gateway.flushing.workBudget.renew()
         gateway.largeBodies.unflushed = 0

@@ -152,6 +152,7 @@ package final class QueueHandles {
     private func flush(_ handle: QueueHandle, _ messages: inout [(NodeID, ClientMessage)]) {
         guard let leader = handle.client.leader else { return }
         handle.withdrawUnawaited()
+        // Each use of the property would load the unowned gateway again.
         let node = node
         let budget = node.commandBudget(to: leader)
         handle.client.flush(budget: budget ?? 0, into: &messages)
