@@ -114,7 +114,10 @@ struct RunAccount: Sendable {
     /// The two sums, for the terminal and the page.
     var equations: MessageAccount {
         var account = MessageAccount()
-        account.add("Published", UInt64(published), publishes.map { .init($0.fate, UInt64($0.count)) })
+        let answers = publishes.map { fate, count in
+            MessageAccount.Line(fate == "unanswered" ? "unanswered (stored or not)" : fate, UInt64(count))
+        }
+        account.add("Published", UInt64(published), answers)
         let fates = QueueAccount.Fate.allCases.map { fate in
             MessageAccount.Line(fate.label, UInt64(rows.sum { $0[fate] }))
         }
