@@ -65,6 +65,30 @@ import Testing
         #expect(log.clientWaits.first?.cause == "pause")
     }
 
+    @Test func leadershipEndsWithItsFaultOrOutage() throws {
+        let addresses = ["a", "b"].map { host in
+            var address = ClientSettings()
+            address.host = host
+            return address
+        }
+        var run = MeasuredRun(options: MeasureOptions(addresses: addresses), start: .zero)
+        let names = addresses.map(\.description)
+        // The kill causes no outage, and that of the pause is settled only after the next leader has been seen.
+        for (name, time) in [(names[0], 0), (names[1], 500), (names[0], 1_000)] as [(String, UInt64)] {
+            run.noteLeader(name, askedAt: at(time), answeredAt: at(time + 1))
+        }
+        for (text, time) in [("kill", 200), ("pause", 900)] as [(String, UInt64)] {
+            run.log.add(Announcement(.fault, text, at: at(time)))
+        }
+        run.log.record(wait(900, 970))
+        _ = run.log.settle(before: .distantFuture)
+        run.end = at(2_000)
+        let nodes = try JSONText.value(inBytes: Array(MeasureReport(runs: [run]).json.utf8))["nodes"]?.array ?? []
+        let edges = nodes.map { node in (node["leader_ms"]?.array ?? []).flatMap { $0.array ?? [] }.compactMap(\.double)
+        }
+        #expect(edges == [[0, 200, 970, 2_000], [200, 900]])
+    }
+
     @Test func reportOfManyOutagesKeepsTheLongestAndStaysSmall() throws {
         let hostile = "<script>"
         var run = MeasuredRun(options: MeasureOptions(addresses: [ClientSettings()]), start: .zero)

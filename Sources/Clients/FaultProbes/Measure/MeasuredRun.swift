@@ -38,8 +38,8 @@ package struct MeasuredRun: Sendable {
     var downAtStart: [String] = []
     /// By the name of the node.
     var downTimes: [String: Spans] = [:]
-    private var leaderships: [String: Spans] = [:]
-    private var lastLeader: (name: String, seenAt: Instant)?
+    /// Each leader in turn, with the first answer that named it and the last question to which it was the answer.
+    private var leaders: [(name: String, firstSeen: Instant, lastSeen: Instant)] = []
     var longestHold = Interval.zero
     /// The longest time for which this process was not scheduled, and so could not measure.
     var longestPause = Interval.zero
@@ -62,15 +62,27 @@ package struct MeasuredRun: Sendable {
         confirms = ConfirmTimeline(start: start)
     }
 
-    /// A new leader is taken to have begun with the end of the longest outage since the last answer, if any.
-    mutating func noteLeader(_ name: String, at time: Instant) {
-        defer { lastLeader = (name, time) }
-        guard name != lastLeader?.name else { return }
-        let outage = log.outages.filter { $0.wait.to > lastLeader?.seenAt ?? .distantFuture }.max {
-            $0.length < $1.length
+    package mutating func noteLeader(_ name: String, askedAt: Instant, answeredAt: Instant) {
+        if name != leaders.last?.name { leaders.append((name, answeredAt, askedAt)) }
+        leaders[leaders.count - 1].lastSeen = askedAt
+        if leaders.count > OutageLog.limit { leaders.removeFirst(OutageLog.limit / 10) }
+    }
+
+    /// A leadership is taken to have changed with the longest outage between two answers. A failover may be too short
+    /// to be an outage, and then it is placed at the fault.
+    private var leaderships: [String: Spans] {
+        var spans: [String: Spans] = [:]
+        var outages = log.outages[...]
+        var faults = log.events.map(\.announcement).filter { !$0.isRepair }.map(\.time)[...]
+        if let first = leaders.first { spans[first.name, default: Spans()].set(true, at: start) }
+        for (old, new) in zip(leaders, leaders.dropFirst()) {
+            (outages, faults) = (outages.drop { $0.wait.to <= old.lastSeen }, faults.drop { $0 < old.lastSeen })
+            let outage = outages.prefix { $0.began < new.firstSeen }.max { $0.length < $1.length }
+            let ended = outage?.began ?? min(faults.first ?? .distantFuture, new.firstSeen)
+            spans[old.name]?.set(false, at: ended)
+            spans[new.name, default: Spans()].set(true, at: outage?.wait.to ?? ended)
         }
-        if let lastLeader { leaderships[lastLeader.name]?.set(false, at: outage?.began ?? time) }
-        leaderships[name, default: Spans()].set(true, at: lastLeader == nil ? start : outage?.wait.to ?? time)
+        return spans
     }
 
     // MARK: The verdict
@@ -200,6 +212,7 @@ package struct MeasuredRun: Sendable {
             ]
         }
         let names = Set(downTimes.keys).union(options.addresses.map { options.name(of: "\($0)") }).sorted()
+        let leaderships = leaderships
         let nodes = names.map { name -> JSON in
             [
                 "name": .string(name), "down_ms": (downTimes[name] ?? Spans()).json(from: start, to: end),

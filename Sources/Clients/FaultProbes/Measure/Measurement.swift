@@ -173,7 +173,9 @@ package final class Measurement: @unchecked Sendable {
             let askedAt = Instant.now()
             let leader = try? await cluster.leader(of: load.queues[0], vhost: options.addresses[0].virtualHost)
             try await load.ask { [self] in
-                if let leader, isTiming { run.noteLeader("node \(leader.number)", at: askedAt) }
+                if let leader, isTiming {
+                    run.noteLeader("node \(leader.number)", askedAt: askedAt, answeredAt: .now())
+                }
             }
             try await pause(seconds: 0.5)
         }
