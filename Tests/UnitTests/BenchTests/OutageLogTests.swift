@@ -65,28 +65,40 @@ import Testing
         #expect(log.clientWaits.first?.cause == "pause")
     }
 
-    @Test func leadershipEndsWithItsFaultOrOutage() throws {
-        let addresses = ["a", "b"].map { host in
-            var address = ClientSettings()
-            address.host = host
-            return address
-        }
+    /// When each of two nodes began and ceased to lead, in a run of three seconds.
+    private func leaderships(
+        _ answers: [(node: Int?, asked: UInt64, answered: UInt64)], faults: [UInt64], _ waits: [OutageLog.Wait]
+    ) throws -> [[Double]] {
+        var addresses = [ClientSettings(), ClientSettings()]
+        (addresses[0].host, addresses[1].host) = ("a", "b")
         var run = MeasuredRun(options: MeasureOptions(addresses: addresses), start: .zero)
-        let names = addresses.map(\.description)
-        // The kill causes no outage, and that of the pause is settled only after the next leader has been seen.
-        for (name, time) in [(names[0], 0), (names[1], 500), (names[0], 1_000)] as [(String, UInt64)] {
-            run.noteLeader(name, askedAt: at(time), answeredAt: at(time + 1))
+        for (node, asked, answered) in answers {
+            run.noteLeader(node.map { addresses[$0].description }, askedAt: at(asked), answeredAt: at(answered))
         }
-        for (text, time) in [("kill", 200), ("pause", 900)] as [(String, UInt64)] {
-            run.log.add(Announcement(.fault, text, at: at(time)))
-        }
-        run.log.record(wait(900, 970))
+        for time in faults { run.log.add(Announcement(.fault, "fault", at: at(time))) }
+        for wait in waits { run.log.record(wait) }
         _ = run.log.settle(before: .distantFuture)
-        run.end = at(2_000)
+        run.end = at(3_000)
         let nodes = try JSONText.value(inBytes: Array(MeasureReport(runs: [run]).json.utf8))["nodes"]?.array ?? []
-        let edges = nodes.map { node in (node["leader_ms"]?.array ?? []).flatMap { $0.array ?? [] }.compactMap(\.double)
-        }
-        #expect(edges == [[0, 200, 970, 2_000], [200, 900]])
+        return nodes.map { ($0["leader_ms"]?.array ?? []).flatMap { $0.array ?? [] }.compactMap(\.double) }
+    }
+
+    @Test func leadershipEndsAtTheLastFaultIfThereWasNoOutage() throws {
+        let edges = try leaderships([(0, 0, 1), (1, 500, 501)], faults: [50, 200], [])
+        #expect(edges == [[0, 200], [200, 3_000]])
+    }
+
+    @Test func anOutageEndsOnlyOneLeadership() throws {
+        let edges = try leaderships(
+            [(0, 0, 1), (1, 500, 1_700), (0, 2_200, 2_201)], faults: [490, 1_900], [wait(490, 1_600)])
+        #expect(edges == [[0, 490, 1_900, 3_000], [1_600, 1_900]])
+    }
+
+    @Test func leadershipEndsWithoutASuccessor() throws {
+        let edges = try leaderships(
+            [(0, 0, 1), (nil, 500, 501), (0, 1_000, 1_001), (nil, 1_500, 1_501)], faults: [200, 1_200],
+            [wait(200, 900), wait(1_200, 3_000)])
+        #expect(edges == [[0, 200, 900, 1_200], []])
     }
 
     @Test func reportOfManyOutagesKeepsTheLongestAndStaysSmall() throws {

@@ -40,6 +40,7 @@ package struct MeasuredRun: Sendable {
     var downTimes: [String: Spans] = [:]
     /// Each leader in turn, with the first answer that named it and the last question to which it was the answer.
     private var leaders: [(name: String, firstSeen: Instant, lastSeen: Instant)] = []
+    private var currentLeader: String?
     var longestHold = Interval.zero
     /// The longest time for which this process was not scheduled, and so could not measure.
     var longestPause = Interval.zero
@@ -62,25 +63,32 @@ package struct MeasuredRun: Sendable {
         confirms = ConfirmTimeline(start: start)
     }
 
-    package mutating func noteLeader(_ name: String, askedAt: Instant, answeredAt: Instant) {
-        if name != leaders.last?.name { leaders.append((name, answeredAt, askedAt)) }
+    /// - Parameter name: nil if the queue has no leader.
+    package mutating func noteLeader(_ name: String?, askedAt: Instant, answeredAt: Instant) {
+        let previous = exchange(&currentLeader, with: name)
+        guard let name else { return }
+        if name != previous { leaders.append((name, leaders.isEmpty ? start : answeredAt, askedAt)) }
         leaders[leaders.count - 1].lastSeen = askedAt
         if leaders.count > OutageLog.limit { leaders.removeFirst(OutageLog.limit / 10) }
     }
 
     /// A leadership is taken to have changed with the longest outage between two answers. A failover may be too short
-    /// to be an outage, and then it is placed at the fault.
+    /// to be an outage, and then it is placed at the last fault.
     private var leaderships: [String: Spans] {
         var spans: [String: Spans] = [:]
         var outages = log.outages[...]
         var faults = log.events.map(\.announcement).filter { !$0.isRepair }.map(\.time)[...]
-        if let first = leaders.first { spans[first.name, default: Spans()].set(true, at: start) }
-        for (old, new) in zip(leaders, leaders.dropFirst()) {
-            (outages, faults) = (outages.drop { $0.wait.to <= old.lastSeen }, faults.drop { $0 < old.lastSeen })
-            let outage = outages.prefix { $0.began < new.firstSeen }.max { $0.length < $1.length }
-            let ended = outage?.began ?? min(faults.first ?? .distantFuture, new.firstSeen)
-            spans[old.name]?.set(false, at: ended)
-            spans[new.name, default: Spans()].set(true, at: outage?.wait.to ?? ended)
+        var began = leaders.first?.firstSeen ?? start
+        for (index, leader) in leaders.enumerated() {
+            spans[leader.name, default: Spans()].set(true, at: began)
+            let next = leaders.dropFirst(index + 1).first
+            guard next != nil || currentLeader == nil else { break }
+            let (since, until) = (max(began, leader.lastSeen), next?.firstSeen ?? end)
+            (outages, faults) = (outages.drop { $0.wait.to <= since }, faults.drop { $0 <= since })
+            let outage = outages.prefix { $0.began < until }.max { $0.length < $1.length }
+            let ended = outage?.began ?? faults.prefix { $0 < until }.last ?? until
+            spans[leader.name]?.set(false, at: ended)
+            began = outage?.wait.to ?? ended
         }
         return spans
     }

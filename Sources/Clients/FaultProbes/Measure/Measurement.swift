@@ -173,9 +173,8 @@ package final class Measurement: @unchecked Sendable {
             let askedAt = Instant.now()
             let leader = try? await cluster.leader(of: load.queues[0], vhost: options.addresses[0].virtualHost)
             try await load.ask { [self] in
-                if let leader, isTiming {
-                    run.noteLeader("node \(leader.number)", askedAt: askedAt, answeredAt: .now())
-                }
+                guard isTiming else { return }
+                run.noteLeader(leader.map { "node \($0.number)" }, askedAt: askedAt, answeredAt: .now())
             }
             try await pause(seconds: 0.5)
         }
