@@ -1,4 +1,6 @@
 """`warren chaos run`: a user's own command against a temporary cluster with faults."""
+import contextlib
+import pathlib
 import re
 import shlex
 import signal
@@ -20,6 +22,14 @@ def test_the_command_gets_the_addresses_and_decides_the_exit_status(user):
     assert user.processes() == {} and f"logs are in {logs}" in output
     assert {file.name for file in logs.iterdir()} == {"clients.jsonl", "warren-1.log", "warren-2.log", "warren-3.log"}
     assert f"to repeat this run: warren chaos run --faults none -- /bin/sh -c {shlex.quote(script)}" in output
+
+
+def test_the_commands_background_processes_end_with_it(user):
+    script = "/bin/sleep 600 >/dev/null 2>&1 & echo worker $!"
+    pid = re.search(r"worker (\d+)", user.warren("chaos", "run", "--faults", "none", "--", "/bin/sh", "-c", script))[1]
+    with contextlib.suppress(FileNotFoundError):
+        # A process that has ended has no command line, even if nobody has collected it yet.
+        assert pathlib.Path(f"/proc/{pid}/cmdline").read_text() == ""
 
 
 def test_missing_command_is_reported_with_status_127(user):

@@ -14,9 +14,10 @@ struct ChaosRunCommand: AsyncParsableCommand {
         commandName: "run",
         abstract: "Runs your own command against a new cluster with faults, and reviews its clients.",
         discussion: """
-            The cluster uses free ports and a temporary directory, and is deleted when the command ends. Faults come \
-            one at a time, and all nodes are ready again before the next. The exit status is that of the command, \
-            unless --strict, --min-faults or --timeout fails the run. A failed run keeps the nodes' logs.
+            The cluster uses free ports and a temporary directory. When the command ends, the cluster is deleted, and \
+            the command's background processes are ended. Faults come one at a time, and all nodes are ready again \
+            before the next. The exit status is that of the command, unless --strict, --min-faults or --timeout fails \
+            the run. A failed run keeps the nodes' logs.
 
             The command finds the nodes in these variables, whose lists are separated by commas:
               AMQP_URL          the first node, with the login
@@ -154,6 +155,8 @@ struct ChaosRunCommand: AsyncParsableCommand {
             _ = Interruption.take()
             try await Reaper.end(cluster, keepsData: keep, keepsLogs: hasFailed)
             reaper.dismiss()
+            // A worker in the background would otherwise try to reach the deleted cluster for ever.
+            Subprocess.terminate(.max, markedBy: processMarker(cluster))
             if keep || hasFailed {
                 Output.warn("the nodes' \(keep ? "data and " : "")logs are in \(cluster.directory)")
             }
@@ -222,12 +225,12 @@ struct ChaosRunCommand: AsyncParsableCommand {
         let evidence = await watch.finish()
         workerTask?.cancel()
         await workerTask?.value
-        if outcome == .timedOut {
-            Subprocess.terminate(child, markedBy: "\(Self.processMarkerVariable)=\(cluster.directory)")
-        }
+        if outcome == .timedOut { Subprocess.terminate(child, markedBy: processMarker(cluster)) }
         for task in tasks { await task.value }
         return RunReview(evidence, outcome: outcome, ignoring: ignore)
     }
+
+    private func processMarker(_ cluster: Cluster) -> String { "\(Self.processMarkerVariable)=\(cluster.directory)" }
 
     private var asksForReview: Bool {
         strict || worker != nil || minFaults != nil || timeout != nil || json != nil || output.report != nil
