@@ -62,7 +62,7 @@ extension RunReview {
                 account.queues.sum { $0.observed?.takesReplies == true ? 0 : $0[.acknowledged] } + automatic,
                 automatic > 0
                     ? "\(automatic.withCommas) with auto_ack" : "after \(account.published.withCommas) publishes"),
-            metric("Jobs repeated", account.rows.sum(\.repeated), "reached a client more than once"),
+            metric("Jobs repeated", account.rows.sum(\.repeated), "were redelivered; resends don't count"),
             KeyMetric(
                 "Jobs lost", lost == 0 && !isAccountComplete ? "unknown" : lost.withCommas,
                 note: lost > 0
