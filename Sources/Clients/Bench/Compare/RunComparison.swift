@@ -106,10 +106,12 @@ package struct RunComparison: Sendable {
 
     // MARK: Tables
 
+    private var hasRanges: Bool { rows.contains { $0.figures.contains { $0?.samples.count ?? 0 > 1 } } }
+
     /// The medians with their ranges, and the ratios.
     var figureRows: [[String]] {
         let ratioHeadings = runs.count == 2 ? ["ratio"] : runs.dropFirst().map { "ratio of \($0.name)" }
-        return [["median (range)"] + runs.map(\.name) + ratioHeadings]
+        return [[hasRanges ? "median (range)" : ""] + runs.map(\.name) + ratioHeadings]
             + rows.map { row in
                 let ratios = row.figures.dropFirst().map { figure -> String in
                     guard let figure, let first = row.figures[0], let ratio = figure.ratio(to: first) else {
@@ -129,7 +131,7 @@ package struct RunComparison: Sendable {
             (isInverted
             ? "The ratio is \(runs[0].name)'s figure divided by the other's."
             : "A ratio is relative to \(runs[0].name).")
-            + " With ≈, the difference is within the spread."
+            + (hasRanges ? " With ≈, the difference is within the spread." : "")
     }
 
     /// For a single run: a row for each kind of fault, with its worst of each repetition.
