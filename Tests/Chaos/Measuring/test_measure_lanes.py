@@ -65,6 +65,15 @@ def test_a_frozen_follower_is_a_client_wait_and_no_outage(cluster, tmp_path):
     assert done.returncode == 1 and "a client waited" in " ".join(done.stdout.split())
 
 
+def test_no_node_is_shown_as_leading_without_a_majority(cluster, tmp_path):
+    script = "warren chaos kill-node follower; warren chaos kill-node leader; sleep 4"
+    done, results = measure(tmp_path / "run.json", "--", "sh", "-ec", script)
+    assert done.returncode == 0 and "may still be serving" not in done.stdout + done.stderr
+    halfway = results["faults"][1]["at_ms"] + 2000
+    assert [key for node in results["nodes"] for key in ("down_ms", "leader_ms")
+            for began, ended in node[key] if began < halfway < ended] == ["down_ms", "down_ms"]
+
+
 def test_a_lane_returns_to_its_restarted_node(cluster, tmp_path):
     def lanes_at(node):
         return [one for one in ask("connections") if one["port"] == amqp_port(node)
@@ -191,8 +200,11 @@ def test_a_limit_below_the_resolution_is_refused(cluster):
 
 def test_a_script_that_measures_another_cluster_cannot_break_the_local_one(cluster, tmp_path):
     with WarrenCluster(tmp_path) as other:
-        done, _ = measure(tmp_path / "run.json", "--amqp", other[0].uri(), "--", "warren", "chaos", "kill-node", 1)
+        done, results = measure(
+            tmp_path / "run.json", "--amqp", other[0].uri(), "--", "warren", "chaos", "kill-node", 1)
     assert done.returncode == 1 and "measuring another one" in done.stderr and is_healthy()
+    # Whether a node of that cluster is down cannot be seen.
+    assert results["nodes"][0]["away_ms"] == [] and "down_ms" not in results["nodes"][0]
 
 
 def test_series_of_runs_are_compared_by_fault(cluster, tmp_path):

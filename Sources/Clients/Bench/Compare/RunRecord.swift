@@ -307,7 +307,9 @@ extension Timeline {
         }
         waits = run["waits"].items.map(pair).map { ($0, $1 * 1_000) }
         nodes = run["nodes"].items.prefix(16).map { node in
-            let periods = ["down_ms", "leader_ms"].map { node[$0].items.map(pair).map { (from: $0, length: $1 - $0) } }
+            let periods = ["down_ms", "away_ms", "leader_ms"].map { key in
+                node[key].items.map(pair).map { (from: $0, length: $1 - $0) }
+            }
             let waits = run["client_waits"].items.filter { $0["node"].text == node["name"].text }
             return (node["name"].text ?? "", periods + [waits.map(span)])
         }

@@ -20,7 +20,7 @@ package struct Timeline: Sendable {
     package var duration: Double
     package var events: [Event] = []
     package var outages: [(from: Double, length: Double)] = []
-    /// For each node: when it was down, when it led the queue, and when its clients waited.
+    /// For each node: when it was down, when its clients had left it, when it led the queue, and when they waited.
     var nodes: [(name: String, spans: [[(from: Double, length: Double)]])] = []
     /// The longest wait for a confirm in milliseconds, over time.
     package var waits: [(x: Double, y: Double)] = []
@@ -49,7 +49,8 @@ extension Chart {
     /// The maximum number of faults or outages that are drawn; more would be indistinguishable.
     private static let markLimit = 400
     private static let nodeKeys: [(name: String, colour: Palette, opacity: Double)] = [
-        ("node down", .grey, 1), ("node leads", .green, 1), ("its clients wait", .orange, 1),
+        ("node down", .grey, 1), ("its clients have left", .grey, 0.5), ("node leads", .green, 1),
+        ("its clients wait", .orange, 1),
     ]
 
     /// A band of service that outages interrupt, with the faults' names above it, and the nodes and waits below it.
@@ -87,7 +88,8 @@ extension Chart {
             for node in timeline.nodes {
                 chart.text(chart.wrap(node.name, within: right - left).first ?? "", x: left, y: bottom + 12)
                 chart.box(x: left, y: bottom + 16, width: right - left, height: 14, .line, title: node.name)
-                for (key, (spans, (offset, height))) in zip(nodeKeys, zip(node.spans, [(0.0, 14.0), (0, 6), (8, 6)])) {
+                let rows = [(0.0, 14.0), (0, 14), (0, 6), (8, 6)]
+                for (key, (spans, (offset, height))) in zip(nodeKeys, zip(node.spans, rows)) {
                     for (from, length) in spans.sorted(by: { $0.length > $1.length }).prefix(markLimit / 4) {
                         chart.box(
                             x: x(from), y: bottom + 16 + offset, width: max(2, x(from + length) - x(from)),

@@ -36,7 +36,7 @@ package struct MeasuredRun: Sendable {
     var notes: [String] = []
     /// A clause for each address that did not answer before the run.
     var downAtStart: [String] = []
-    /// By the name of the node.
+    /// By the name of the node. Outside the local cluster, these are the times for which its lane had left it.
     var downTimes: [String: Spans] = [:]
     /// Each leader in turn, with the first answer that named it and the last question to which it was the answer.
     private var leaders: [(name: String, firstSeen: Instant, lastSeen: Instant)] = []
@@ -63,6 +63,8 @@ package struct MeasuredRun: Sendable {
         confirms = ConfirmTimeline(start: start)
     }
 
+    static func name(ofNode number: Int) -> String { "node \(number)" }
+
     /// - Parameter name: nil if the queue has no leader.
     package mutating func noteLeader(_ name: String?, askedAt: Instant, answeredAt: Instant) {
         let previous = exchange(&currentLeader, with: name)
@@ -73,20 +75,22 @@ package struct MeasuredRun: Sendable {
     }
 
     /// A leadership is taken to have changed with the longest outage between two answers. A failover may be too short
-    /// to be an outage, and then it is placed at the last fault.
+    /// to be an outage, and then it is placed at the fault that took the leader down, or else at the last one.
     private var leaderships: [String: Spans] {
         var spans: [String: Spans] = [:]
         var outages = log.outages[...]
-        var faults = log.events.map(\.announcement).filter { !$0.isRepair }.map(\.time)[...]
+        var faults = log.events.map(\.announcement).filter { !$0.isRepair }[...]
         var began = leaders.first?.firstSeen ?? start
         for (index, leader) in leaders.enumerated() {
             spans[leader.name, default: Spans()].set(true, at: began)
             let next = leaders.dropFirst(index + 1).first
             guard next != nil || currentLeader == nil else { break }
             let (since, until) = (max(began, leader.lastSeen), next?.firstSeen ?? end)
-            (outages, faults) = (outages.drop { $0.wait.to <= since }, faults.drop { $0 <= since })
+            (outages, faults) = (outages.drop { $0.wait.to <= since }, faults.drop { $0.time <= since })
             let outage = outages.prefix { $0.began < until }.max { $0.length < $1.length }
-            let ended = outage?.began ?? faults.prefix { $0 < until }.last ?? until
+            let between = faults.prefix { $0.time < until }
+            let fault = between.first { $0.node.map(Self.name) == leader.name } ?? between.last
+            let ended = outage?.began ?? fault?.time ?? until
             spans[leader.name]?.set(false, at: ended)
             began = outage?.wait.to ?? ended
         }
@@ -220,10 +224,10 @@ package struct MeasuredRun: Sendable {
             ]
         }
         let names = Set(downTimes.keys).union(options.addresses.map { options.name(of: "\($0)") }).sorted()
-        let leaderships = leaderships
+        let (leaderships, downKey) = (leaderships, options.cluster == nil ? "away_ms" : "down_ms")
         let nodes = names.map { name -> JSON in
             [
-                "name": .string(name), "down_ms": (downTimes[name] ?? Spans()).json(from: start, to: end),
+                "name": .string(name), downKey: (downTimes[name] ?? Spans()).json(from: start, to: end),
                 "leader_ms": (leaderships[name] ?? Spans()).json(from: start, to: end),
             ]
         }

@@ -142,11 +142,11 @@ package final class Measurement: @unchecked Sendable {
     private func poll(end: Instant? = nil) async throws {
         let isLast = end != nil
         let (readAt, announcements) = (Instant.now(), host.announcements())
-        let nodes = options.cluster?.members.map { ("node \($0.number)", $0.state != .running) }
+        let nodes = options.cluster?.members.map { (MeasuredRun.name(ofNode: $0.number), $0.state != .running) }
         let lines = try await load.ask { [self] () -> [String] in
             guard isTiming else { return [] }
             let now = Instant.now()
-            // Only the local cluster's processes can be seen. Elsewhere, a node is down while its lane has left it.
+            // Only the local cluster's processes can be seen.
             let lanes =
                 options.addresses.count > 1 ? zip(options.addresses, queues[0].lanes).map { ("\($0)", $1.isAway) } : []
             for (name, isDown) in nodes ?? lanes { run.downTimes[name, default: Spans()].set(isDown, at: now) }
@@ -171,10 +171,11 @@ package final class Measurement: @unchecked Sendable {
     private func watchLeader() async throws {
         while let cluster = options.cluster {
             let askedAt = Instant.now()
-            let leader = try? await cluster.leader(of: load.queues[0], vhost: options.addresses[0].virtualHost)
+            let leader = try? await cluster.leader(
+                of: load.queues[0], vhost: options.addresses[0].virtualHost, warns: false)
             try await load.ask { [self] in
                 guard isTiming else { return }
-                run.noteLeader(leader.map { "node \($0.number)" }, askedAt: askedAt, answeredAt: .now())
+                run.noteLeader((leader?.number).map(MeasuredRun.name), askedAt: askedAt, answeredAt: .now())
             }
             try await pause(seconds: 0.5)
         }

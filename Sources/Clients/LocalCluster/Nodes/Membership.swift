@@ -42,9 +42,9 @@ extension Cluster {
     }
 
     /// Returns the running node that leads a queue. The name `amq.mqtt-store` stands for the virtual host's MQTT store.
-    package func leader(of queue: String, vhost: String) async throws(LocalFailure) -> ClusterNode {
+    package func leader(of queue: String, vhost: String, warns: Bool = true) async throws(LocalFailure) -> ClusterNode {
         let client = client(of: try requireMembers(), timeout: 600)
-        if let caveat = await client.preferMajority() { Output.warn(caveat) }
+        if let caveat = await client.preferMajority(), warns { Output.warn(caveat) }
         guard let leader = node(called: try await describe(queue, vhost: vhost, through: client).leader) else {
             throw noLeader(of: queue)
         }
