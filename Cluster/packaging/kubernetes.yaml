@@ -147,7 +147,7 @@ spec:
                   matchLabels: {app: "warren"}
       containers:
         - name: warren
-          image: "warren:0.5.0"
+          image: "warren:0.6.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
